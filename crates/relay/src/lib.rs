@@ -62,6 +62,7 @@ pub use primary::touches::Touches;
 pub use relay::Relay;
 pub use replica::reads::gate::{Permit, ReadGate, ReadOffset, Step};
 pub use replica::reads::questions::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
+pub use session::INVALIDATE_ALL;
 pub use session::client::BUFFER_BYTES;
 pub use session::requests::KEPT_BYTES_MAX;
 pub use session::table::SessionTable;

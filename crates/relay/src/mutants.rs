@@ -91,6 +91,8 @@ pub enum Mutant {
     ConfirmsWithoutProbe,
     /// Rule 46: a relay without a primary answers a login with an error.
     AnswersLogin,
+    /// Rule 47: a tracking session moves, and its client keeps its cache.
+    KeepsCache,
 }
 
 base::mutant_switch!(Mutant);

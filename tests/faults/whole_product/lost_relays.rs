@@ -74,10 +74,10 @@ fn a_replica_that_is_cut_off_closes_its_clients_and_their_writes_never_run() {
         }
         let cut = Instant::now();
         writer.send(&["SET", "k", "given up"]);
-        for client in [&mut writer, &mut cache] {
-            let reply = client.try_reply();
-            assert!(reply.as_ref().is_err_and(|error| is_closing(error.kind())), "{reply:?}");
-        }
+        let reply = writer.try_reply();
+        assert!(reply.as_ref().is_err_and(|error| is_closing(error.kind())), "{reply:?}");
+        assert_eq!(cache.reply(), resp::Value::Push(vec![bulk("invalidate"), resp::Value::Null]));
+        drop(cache);
         println!("the replica has closed its clients after {:.1?}", cut.elapsed());
         expect_within(LIMIT, cut.elapsed(), "noticing the cut");
         application(&site, primary).ok(&["SET", "k", "newer"]);

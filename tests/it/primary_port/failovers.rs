@@ -200,9 +200,10 @@ fn a_scan_misses_nothing_across_a_handover() {
 #[test]
 fn a_session_with_state_that_cannot_move_is_closed() {
     let nodes = group(2, &[]);
+    let long_prefix = "p".repeat(5000);
     let states: [&[&str]; 4] = [
         &["SUBSCRIBE", "news", "__redis__:invalidate"],
-        &["CLIENT", "TRACKING", "on"],
+        &["CLIENT", "TRACKING", "on", "BCAST", "PREFIX", &long_prefix],
         &["MONITOR"],
         &["SCRIPT", "DEBUG", "yes"],
     ];
@@ -220,7 +221,7 @@ fn a_session_with_state_that_cannot_move_is_closed() {
     wait_until(PATIENCE, || nodes[0].call(&["GET", "silent"]).as_bytes() == Some(b"3"));
     // This one has left such a state behind.
     let mut free = nodes[2].session();
-    free.ok(&["CLIENT", "TRACKING", "on"]);
+    free.ok(states[1]);
     free.ok(&["CLIENT", "TRACKING", "off"]);
     nodes[0].hand_over(&nodes[1]);
     assert!(sessions.iter_mut().all(Client::is_closed));

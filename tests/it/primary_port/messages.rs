@@ -113,7 +113,7 @@ fn a_crash_closes_the_subscribers_whose_messages_no_replay_would_have() {
     let (mut group, proxy) = start(&COMMITS);
     let mut closed = [
         "SUBSCRIBE __sentinel__:hello",
-        "HELLO 3;CLIENT TRACKING ON;SUBSCRIBE news",
+        "HELLO 3;SUBSCRIBE __redis__:invalidate",
         "AUTH app app-secret;SUBSCRIBE secrets",
         "SUBSCRIBE floods",
     ]

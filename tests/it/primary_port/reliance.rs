@@ -3,7 +3,7 @@
 //! | a library remembers | tested |
 //! |---|---|
 //! | scripts, functions, its client ID, its switches, the end of a stream, the receiver of invalidations | here |
-//! | its user, database, name and protocol; cursors; tracking, `MONITOR`, `CLIENT REPLY`; its last write | `failovers.rs` |
+//! | its user, database, name and protocol; cursors; `MONITOR`, `CLIENT REPLY`; its last write | `failovers.rs` |
 //! | transactions, timeouts, unanswered requests | `unfinished.rs` |
 //! | subscriptions | `subscribers.rs` |
 

@@ -2,7 +2,7 @@
 
 use super::bad_disks::{ALL, ask, on_faulty_disks, roles, wait_for_disks, write};
 use super::replies::begin;
-use crate::support::client::{is_closing, text, texts};
+use crate::support::client::{bulk, is_closing, text, texts};
 use crate::support::faulty_disk::FaultyDisk;
 use crate::support::groups::voters::Voters;
 use crate::support::listening::{GHOST, SUSPENSION, has_heard, hear};
@@ -197,7 +197,13 @@ fn listeners_are_closed_unaware_while_a_script_runs_on() {
     stage.group.wait_for(1, "leading");
     listeners.all.extend([("BUSY", asking), ("QUIT", quitting)]);
     for (way, client) in &mut listeners.all {
-        assert_closed_unaware(way, client);
+        if *way == "tracking on primary-port" {
+            // This session moves to the new primary, and is told to forget everything.
+            assert_eq!(client.reply().elements(), [bulk("invalidate"), Value::Null]);
+            assert_eq!(client.call(&["EXISTS", GHOST]), Value::Int(0));
+        } else {
+            assert_closed_unaware(way, client);
+        }
     }
     assert!(!has_heard(&mut on_replica));
 }

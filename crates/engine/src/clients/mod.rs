@@ -10,6 +10,7 @@ mod client;
 pub(crate) mod cursors;
 pub mod long_values;
 pub mod memory;
+mod moving_caches;
 pub(crate) mod moving_subscribers;
 pub mod pause;
 pub mod pubsub;

@@ -129,10 +129,11 @@ impl Tagged {
     }
 }
 
-/// Whether the output of a client with these flags is exactly one reply for each request.
+/// Whether the output of a client with these flags is exactly one reply for each request. Invalidations do not count, since
+/// the journal is told of those.
 #[inline]
 pub(crate) fn gets_only_replies(flags: ClientFlags) -> bool {
-    let listening = ClientFlags::PUBSUB | ClientFlags::TRACKING | ClientFlags::MONITOR;
+    let listening = ClientFlags::PUBSUB | ClientFlags::MONITOR;
     let silent = ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP;
     let debugging = ClientFlags::DEBUGS | ClientFlags::DEBUGGING;
     !flags.any(listening | silent | debugging)

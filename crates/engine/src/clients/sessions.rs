@@ -10,6 +10,7 @@ use crate::clients::moving_subscribers::MovingSubscribers;
 use crate::clients::receipts::{Tagged, gets_only_replies};
 use crate::clients::relayed::RelayedClients;
 use crate::clients::relied_scripts::{News, ReliedScripts};
+use crate::clients::tracking::Interest;
 use crate::clients::{Class, Client, ClientFlags, ClientKey, Clients};
 use crate::error::Error;
 use crate::scripts::{Scripts, Sha};
@@ -171,6 +172,8 @@ pub struct Session {
     rests_in_transactions: bool,
     /// See [`LinkTerms::has_messages`].
     has_messages: bool,
+    /// See [`LinkTerms::flushes_caches`]. A session of this server's own port has a relay that does.
+    flushes_caches: bool,
     /// Its state is too long to move, so its relay has an earlier one.
     is_oversized: bool,
     /// Replies that were waiting have been dropped, so no frame may count their requests.
@@ -186,6 +189,8 @@ pub struct LinkTerms {
     pub is_proxy: bool,
     /// The link's messages get receipts, and a proxy is told of its subscriptions.
     pub has_messages: bool,
+    /// Rule 47: the relay invalidates a client's cache when its session moves.
+    pub flushes_caches: bool,
     /// The link's tag, and whether its writes get receipts.
     pub grant: Option<Grant>,
 }
@@ -223,14 +228,16 @@ impl Session {
             is_proxy: false,
             rests_in_transactions: false,
             has_messages: false,
+            flushes_caches: true,
             is_oversized: false,
             has_dropped_replies: false,
             owes_stream_ends: false,
         })
     }
 
-    fn is_bound(&self) -> bool {
-        self.is_pinned || !self.scripts.can_move()
+    fn is_bound(&self, client: &Client) -> bool {
+        let moves_tracking = self.flushes_caches && self.state.tracking_mode.is_some();
+        self.is_pinned || !self.scripts.can_move() || client.flags.any(ClientFlags::TRACKING) && !moves_tracking
     }
 
     /// The session has become another user.
@@ -373,10 +380,9 @@ fn is_bound_besides_subscriptions(client: &Client) -> bool {
 
 /// Whether a client has anything but subscriptions and a transaction that only this server knows.
 fn has_local_state(client: &Client) -> bool {
-    let listening = ClientFlags::TRACKING | ClientFlags::MONITOR;
     let silent = ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::REPLY_SKIP_NEXT;
-    let others = ClientFlags::DEBUGS | ClientFlags::DEBUGGING;
-    client.flags.any(listening | silent | others) || client.session.as_ref().is_some_and(|session| session.is_bound())
+    let others = ClientFlags::MONITOR | ClientFlags::DEBUGS | ClientFlags::DEBUGGING;
+    client.flags.any(silent | others) || client.session.as_ref().is_some_and(|session| session.is_bound(client))
 }
 
 impl Client {
@@ -411,6 +417,21 @@ impl Client {
     #[inline]
     fn has_unreported_subscriptions(&self) -> bool {
         self.flags.any(ClientFlags::PUBSUB) && !self.framer().is_some_and(Framer::reports_subscriptions)
+    }
+
+    /// The client has begun or ended tracking, or has changed its mode.
+    pub(crate) fn note_tracking_mode(&mut self) {
+        if let Some(session) = &mut self.session {
+            session.state.tracking_mode = self.tracking.as_deref().and_then(Interest::encode);
+            session.encoded = None;
+        }
+    }
+
+    /// Rule 5: the client's output had `earlier_len` bytes, and all that follows is an invalidation.
+    pub(crate) fn note_push(&mut self, earlier_len: usize) {
+        if let Some(framer) = self.session.as_mut().and_then(|session| session.framer.as_mut()) {
+            framer.note_push(&self.out, self.out.len() - earlier_len);
+        }
     }
 
     /// The client has got a subscription that it lacked, or has lost one that it had.
@@ -841,6 +862,7 @@ impl Clients {
         }
 
         session.has_messages = terms.has_messages;
+        session.flushes_caches = terms.flushes_caches;
         session.rests_in_transactions = framer.has_receipts();
         session.is_proxy = terms.is_proxy;
         session.scripts.begin_reports();
@@ -854,7 +876,8 @@ impl Clients {
         session.pack_transaction(client);
         session.refresh(client);
         client.flags.set(ClientFlags::MOVING | ClientFlags::POSTPONED, false);
-        let Some(state) = session.encoded().filter(|_| !is_bound(client) && !session.is_bound()).map(<[u8]>::to_vec)
+        let Some(state) =
+            session.encoded().filter(|_| !is_bound(client) && !session.is_bound(client)).map(<[u8]>::to_vec)
         else {
             client.session = Some(session);
             self.close_after_reply(key);

@@ -103,6 +103,7 @@ impl Tracker<'_> {
         }
         client.tracking = Some(Box::new(interest));
         client.flags.set(ClientFlags::TRACKING, true);
+        client.note_tracking_mode();
         store.set_tracked(true);
     }
 
@@ -111,6 +112,7 @@ impl Tracker<'_> {
         let Some(client) = self.clients.get_mut(key) else { return };
         let Some(interest) = client.tracking.take() else { return };
         client.flags.set(ClientFlags::TRACKING, false);
+        client.note_tracking_mode();
         let tracking = &mut self.store.tracking;
         for prefix in &interest.prefixes {
             tracking.stop_listening(prefix, key);
@@ -261,10 +263,12 @@ impl Tracker<'_> {
     /// Writes a message: at once, except that one to the running client follows its command's reply.
     fn tell(&mut self, key: ClientKey, write: impl FnOnce(&mut Out)) {
         if key == self.clients.current && self.clients.running.is_none() {
-            write(self.out);
-        } else {
-            write(self.clients.messages_of(self.out, key));
+            return write(self.out);
         }
+
+        let earlier_len = self.clients[key].out.len();
+        write(self.clients.messages_of(self.out, key));
+        self.clients[key].note_push(earlier_len);
     }
 }
 

@@ -103,7 +103,7 @@ impl Primary {
     pub fn admit(&mut self, handshake: &[u8], number: u8) {
         let request = values(handshake).pop().expect("a handshake ends with the introduction");
         let words: Vec<&[u8]> = request.elements().iter().filter_map(Value::as_bytes).collect();
-        let Introduction { token, doubt, .. } = Introduction::parse(&words[1..]).unwrap();
+        let Introduction { token, doubt, flushes_caches, .. } = Introduction::parse(&words[1..]).unwrap();
         let mut state = State::decode(&token.state).unwrap();
 
         self.stream.extend(self.server.take_stream());
@@ -120,6 +120,7 @@ impl Primary {
                 if resolution.as_ref().is_some_and(|found| found.written > 0) {
                     state.transaction = Transaction::default();
                 }
+                let has_tracking = state.tracking_mode.is_some();
                 relayed::restore_session(&mut engine.core, state, &token, false).unwrap();
                 let grant = Some(Grant { tag: Tag::new([number; 16]), settled: Some(self.stream.len() as u64) });
                 let answer = Answer::Relaying {
@@ -128,12 +129,15 @@ impl Primary {
                     group: None,
                     supervision: Supervision::None,
                     has_messages,
+                    has_tracking,
                     later_epoch: None,
                     grant,
                     resolution: resolution.map(Box::new),
                 };
                 answer.encode(engine.core.out());
-                engine.relayed.begin_frames(&mut engine.core, LinkTerms { is_proxy: true, has_messages, grant });
+                engine
+                    .relayed
+                    .begin_frames(&mut engine.core, LinkTerms { is_proxy: true, has_messages, flushes_caches, grant });
                 relayed::deliver_replay(&mut engine.core, &replay);
             }
             Err(unproven) => Answer::Gone(unproven.to_string()).encode(engine.core.out()),

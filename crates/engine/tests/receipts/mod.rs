@@ -5,6 +5,7 @@
 //!
 //! More of it: `PROGRAMS=1000 cargo test --workspace --test commands receipts::`; `SEED=n` begins elsewhere.
 
+mod caches;
 mod link;
 mod subscribers;
 

@@ -220,7 +220,7 @@ fn a_subscriber_is_closed_unless_both_streams_have_all_its_messages() {
         (&["SUBSCRIBE news __sentinel__:hello"], true, Err(Closure::State)),
         (&["SUBSCRIBE news __keyevent@0__:set"], true, Ok(())),
         (&["PSUBSCRIBE *", "SUBSCRIBE news"], true, Ok(())),
-        (&["HELLO 3", "CLIENT TRACKING ON", "SUBSCRIBE news"], true, Err(Closure::State)),
+        (&["HELLO 3", "CLIENT TRACKING ON REDIRECT 1", "SUBSCRIBE news"], true, Err(Closure::State)),
         (&["PSUBSCRIBE *", "PUNSUBSCRIBE *", "SUBSCRIBE news"], true, Ok(())),
         (&["SUBSCRIBE night", "RESET", "SUBSCRIBE news"], true, Ok(())),
     ];

@@ -141,6 +141,8 @@ impl<E: Engine> Admission<'_, E> {
         }
         self.watches.judge(self.now_ms, &mut state, self.receipts, self.engine);
 
+        // The engine restores the whole mode, or refuses the session.
+        let has_tracking = state.tracking_mode.is_some();
         let mut replay = Vec::new();
         match &token.heard {
             Some(heard) if has_messages && address.is_none() => {
@@ -167,8 +169,17 @@ impl<E: Engine> Admission<'_, E> {
 
         let run_id = self.run_id.into();
         let resolution = grant.and(resolution);
-        let answer =
-            Answer::Relaying { run_id, history, group, supervision, has_messages, later_epoch, resolution, grant };
+        let answer = Answer::Relaying {
+            run_id,
+            history,
+            group,
+            supervision,
+            has_messages,
+            has_tracking,
+            later_epoch,
+            resolution,
+            grant,
+        };
         Ok(Response { answer, replay })
     }
 

@@ -384,6 +384,14 @@ impl Framer {
         }
     }
 
+    /// The last `len` bytes of `out` are a push, which answers no request.
+    pub fn note_push(&mut self, out: &Out, len: usize) {
+        let replied = self.end_of(out);
+        if let Some(journal) = &mut self.journal {
+            journal.note_push(out, replied, len as u64);
+        }
+    }
+
     /// The request that has just ended had to wait for its reply.
     pub fn note_awaited_reply(&mut self) {
         if let Some(journal) = &mut self.journal {

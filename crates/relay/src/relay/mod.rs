@@ -675,7 +675,9 @@ impl Relay {
             return self.close(now_ms, id, None);
         }
 
-        self.sessions.get_mut(id).hold_requests(now_ms);
+        let session = self.sessions.get_mut(id);
+        session.flush_cache();
+        session.hold_requests(now_ms);
         self.enter(now_ms, id, Phase::Waiting(now_ms + self.settings.timeout_ms));
         self.try_link_or_give_up(now_ms, id);
     }

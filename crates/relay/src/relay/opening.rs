@@ -77,11 +77,12 @@ impl Relay {
                 history,
                 supervision,
                 has_messages,
+                has_tracking,
                 grant,
                 resolution,
                 ..
             }) => {
-                let accepted = Accepted { target, run_id, history, supervision, has_messages, grant };
+                let accepted = Accepted { target, run_id, history, supervision, has_messages, has_tracking, grant };
                 self.accept(now_ms, id, accepted, resolution.map(|resolution| *resolution), &rest);
             }
             Outcome::Answered(Answer::Lapsed) => {
@@ -140,6 +141,9 @@ impl Relay {
         if self.sessions.get(id).resume().needs_replay() && !accepted.has_messages {
             let why = "the new primary does not replay the messages that it has missed";
             return self.cut(now_ms, id, Closure::State, why);
+        }
+        if self.sessions.get(id).is_tracking() && !accepted.has_tracking {
+            return self.cut(now_ms, id, Closure::State, "the new primary has not confirmed its mode of tracking");
         }
         if !self.resolve(now_ms, id, found) {
             return;

@@ -275,6 +275,7 @@ fn winner_in_doubt() -> Relay {
         group: None,
         supervision: Supervision::None,
         has_messages: false,
+        has_tracking: false,
         later_epoch: None,
         grant,
         resolution: None,

@@ -48,13 +48,14 @@ pub struct Accepted {
     pub history: String,
     pub supervision: Supervision,
     pub has_messages: bool,
+    pub has_tracking: bool,
     pub grant: Option<Grant>,
 }
 
 impl Link {
     /// The link of a handshake that began at `began_ms`.
     pub(super) fn new(now_ms: i64, began_ms: i64, accepted: Accepted, progress: Progress) -> Self {
-        let Accepted { target, run_id, history, supervision, has_messages, grant } = accepted;
+        let Accepted { target, run_id, history, supervision, has_messages, grant, .. } = accepted;
         let has_receipts = grant.is_some_and(|grant| grant.settled.is_some());
 
         Self {

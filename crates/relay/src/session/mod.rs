@@ -59,6 +59,8 @@ use base::HostPort;
 const LOGIN_WAIT_MS: i64 = 4000;
 /// A login with messages behind it waits for at least so long.
 const MESSAGES_WAIT_MS: i64 = 60_000;
+/// The push by which a server invalidates a client's whole cache, as after `FLUSHALL`.
+pub const INVALIDATE_ALL: &[u8] = b">2\r\n$10\r\ninvalidate\r\n_\r\n";
 
 /// How a link has ended without a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -335,6 +337,14 @@ impl Session {
         self.client.held_since_ms = (!self.client.requests.is_empty()).then_some(since_ms);
     }
 
+    /// Rule 47: the next link will bring no invalidation for what the client has read so far, so it must forget all of that.
+    pub fn flush_cache(&mut self) {
+        // RESP2 has no pushes, so such a client has never got an invalidation on this connection.
+        if self.is_tracking() && self.resume.standing.is_resp3 && !breaks(Mutant::KeepsCache) {
+            self.client.replies.extend_from_slice(INVALIDATE_ALL);
+        }
+    }
+
     /// Rule 13: delivers the missing replies, and drops the requests that have run. Returns false if the resolution does
     /// not fit the doubt.
     pub fn resolve(&mut self, mut resolution: Resolution) -> bool {
@@ -348,6 +358,7 @@ impl Session {
         }
 
         self.resume.is_repeating = len < *unanswered_len as u64;
+        let has_replies = !resolution.replies.is_empty();
         self.client.replies.append(&mut resolution.replies);
         if resolution.written == 0 {
             self.client.requests.remove_front(len as usize);
@@ -366,6 +377,11 @@ impl Session {
             }
         }
         self.resume.doubt = None;
+
+        // Those replies are the lost primary's, and the client may cache some of them.
+        if has_replies {
+            self.flush_cache();
+        }
         true
     }
 
@@ -446,6 +462,7 @@ impl Session {
             epoch,
             tie: if settings.is_proxy { None } else { tie },
             wants_receipts: settings.kind_of.is_some(),
+            flushes_caches: true,
             doubt: self.resume.doubt().cloned(),
             earlier: if settings.is_proxy { self.resume.tag } else { None },
         };
@@ -554,6 +571,12 @@ impl Session {
             && !self.is_in_transaction()
             && !self.is_subscribed()
             && matches!(&self.phase, Phase::Framed(link) if link.progress.is_at_rest && link.reader.is_between_frames())
+    }
+
+    /// Whether a replica may answer the session's reads. Only the primary could send invalidations for them.
+    #[inline]
+    pub fn allows_local_reads(&self) -> bool {
+        self.is_at_rest() && !self.is_tracking()
     }
 
     /// Appends what is to be sent over the link.
@@ -705,7 +728,7 @@ impl Session {
             return !is_primary_silent || !self.has_receipts() || !self.is_at_rest();
         }
 
-        // No report lets a session with tracking move, so it waits only for its replies.
+        // A session with tracking hears of no write while it waits, so it waits only for its replies.
         if self.is_tracking() {
             return !is_primary_silent && !self.is_answered();
         }
@@ -811,6 +834,11 @@ impl Session {
         // Rule 38: no receipt tells which messages a subscriber has got.
         let heard = link.listening.heard(&link.history);
         if link.listening.is_subscribed() && (!is_at_rest || heard.is_none()) {
+            return Err(Closure::State);
+        }
+
+        // Rule 47: the client may have half a reply, which the invalidation of its cache must not interrupt.
+        if self.resume.standing.is_tracking && !is_at_rest {
             return Err(Closure::State);
         }
 

@@ -17,6 +17,7 @@ pub struct Standing {
     pub is_logged_in: bool,
     pub is_protected: bool,
     pub is_tracking: bool,
+    pub is_resp3: bool,
     pub transaction: Transaction,
 }
 
@@ -27,6 +28,7 @@ impl Standing {
                 is_logged_in: state.is_admitted,
                 is_protected: state.switches.contains(&NO_EVICT_SWITCH),
                 is_tracking: state.is_tracking,
+                is_resp3: state.is_resp3,
                 transaction: state.transaction,
             },
             // The state cannot be decoded, because the primary runs a later release. That primary still applies its own limits.
@@ -34,6 +36,7 @@ impl Standing {
                 is_logged_in: true,
                 is_protected: false,
                 is_tracking: false,
+                is_resp3: false,
                 transaction: Transaction::default(),
             },
         }

@@ -235,6 +235,7 @@ impl World {
                         group: None,
                         supervision: Supervision::None,
                         has_messages: false,
+                        has_tracking: false,
                         later_epoch: None,
                         grant: None,
                         resolution: None,
@@ -459,7 +460,7 @@ fn in_a_commit_quorum_no_request_reaches_a_server_outside_it() {
         relay.set_view(0, View { group: Some("ours".into()), ..via(1, 0) });
         relay.add(0, 0, arrival(Origin::New, b"GET k\r\n"));
         relay.handle(0, 0, Event::Connected);
-        assert!(forwarded(&mut relay).ends_with(b"$5\r\ngroup\r\n$4\r\nours\r\n"));
+        assert!(forwarded(&mut relay).escape_ascii().to_string().contains(r"$5\r\ngroup\r\n$4\r\nours\r\n"));
         relay.handle(0, 0, Event::FromPrimary(format!("+OK\r\n+OK\r\n*0\r\n{answer}").as_bytes()));
         assert_eq!(forwarded(&mut relay).ends_with(b"GET k\r\n"), passes, "{answer}");
         assert!(!relay.sessions().is_closing(0), "the session waits for the real primary");

@@ -3,7 +3,7 @@
 //! ```text
 //!   REPLCONF relay ADDRESS state STATE written OFFSET [lost RUN-ID] [group GROUP] [group-name NAME]
 //!            version 3 [link NUMBER] [contact TIE] [script SCRIPT …] [subscription NAME …]
-//!            [once 1] [doubt DOUBT] [earlier TAG] [epoch EPOCH] [messages 1] [heard HEARD]
+//!            [once 1] [doubt DOUBT] [earlier TAG] [epoch EPOCH] [messages 1] [heard HEARD] [caches 1]
 //! ```
 //! A [proxy](crate::proxy) sends `CLIENT RELAY session` and the same pairs.
 
@@ -31,6 +31,8 @@ pub(crate) const OUTDATED_SERVER: &str = "it runs a version of Rekindle that is 
     Stop the old group and its proxies, install the new version, and start them";
 /// The word after the version which says that the primary commits each message.
 const MESSAGES: &str = " messages";
+/// The word which says that the primary has restored the session's whole mode of tracking.
+const TRACKING: &str = " tracking";
 /// What precedes the epoch in an answer.
 const EPOCH: &str = " epoch ";
 
@@ -54,6 +56,8 @@ pub struct Introduction {
     /// The relay asks for the receipts of writes and of messages. A server with renamed commands does not, because it
     /// cannot tell what a request does.
     pub wants_receipts: bool,
+    /// Rule 47: the relay invalidates a client's cache when its session moves.
+    pub flushes_caches: bool,
     /// The session's last link was lost with unanswered writes.
     pub doubt: Option<LinkDoubt>,
     /// The tag of the session's last link, by which a proxy proves that the session is its own.
@@ -93,6 +97,7 @@ impl Introduction {
             ("once", self.wants_receipts.then(|| "1".into())),
             ("messages", self.wants_receipts.then(|| "1".into())),
             ("heard", self.token.heard.as_ref().map(Heard::encode)),
+            ("caches", self.flushes_caches.then(|| "1".into())),
             ("earlier", self.earlier.map(Tag::encode)),
         ];
         for (name, value) in optional {
@@ -162,6 +167,7 @@ impl Introduction {
             // A link with an unreadable tie works, and stays untied.
             tie: value("contact").and_then(Tie::parse),
             wants_receipts: value("once") == Some(b"1"),
+            flushes_caches: value("caches") == Some(b"1"),
             doubt,
             earlier: value("earlier").and_then(Tag::parse),
         })
@@ -201,6 +207,8 @@ pub enum Answer {
         supervision: Supervision,
         /// The primary commits each message. If the introduction had `heard`, the missed messages follow.
         has_messages: bool,
+        /// Rule 47: the primary tracks keys in the mode that the session's state names.
+        has_tracking: bool,
         /// The primary's epoch, if it is later than [`Introduction::epoch`].
         later_epoch: Option<u64>,
         /// The link's tag, if the relay has asked for receipts and the primary leads a commit quorum.
@@ -235,7 +243,17 @@ impl Answer {
     /// Writes the reply.
     pub fn encode(&self, out: &mut resp::Out) {
         let error = match self {
-            Self::Relaying { run_id, history, group, supervision, has_messages, later_epoch, grant, resolution } => {
+            Self::Relaying {
+                run_id,
+                history,
+                group,
+                supervision,
+                has_messages,
+                has_tracking,
+                later_epoch,
+                grant,
+                resolution,
+            } => {
                 let group = group.as_deref().unwrap_or("-");
                 let tie = if *supervision == Supervision::Tied { "tied" } else { "carried" };
                 let once = match grant {
@@ -244,10 +262,11 @@ impl Answer {
                     None => String::new(),
                 };
                 let messages = if *has_messages { MESSAGES } else { "" };
+                let tracking = if *has_tracking { TRACKING } else { "" };
                 let epoch = later_epoch.map(|epoch| format!("{EPOCH}{epoch}")).unwrap_or_default();
                 let heard = if *supervision == Supervision::Heard { " heard" } else { "" };
                 out.simple(&format!(
-                    "RELAYING {run_id} {history} {group} {tie}{once}{VERSION_WORDS}{messages}{epoch}{heard}"
+                    "RELAYING {run_id} {history} {group} {tie}{once}{VERSION_WORDS}{messages}{tracking}{epoch}{heard}"
                 ));
                 if let Some(resolution) = resolution {
                     resolution.encode(&mut out.buf);
@@ -290,6 +309,7 @@ impl Answer {
                         _ => Supervision::None,
                     },
                     has_messages: after_version.starts_with(MESSAGES),
+                    has_tracking: after_version.contains(TRACKING),
                     later_epoch: rest.split_once(EPOCH).and_then(|(_, later)| later.split(' ').next()?.parse().ok()),
                     grant: match words.next() {
                         Some("once") => Some(Grant {

@@ -26,6 +26,8 @@ pub enum RestoreError {
     Subscription,
     /// It may have missed a message for one of its subscriptions.
     MissedMessage,
+    /// Its mode of `CLIENT TRACKING` is unknown here, or its user may not track keys.
+    Tracking,
     /// A proxy has brought state that the session's user could not have set up.
     Rights,
 }
@@ -45,6 +47,7 @@ impl fmt::Display for RestoreError {
             Self::Script => "The primary cannot cache a script that the session relies on",
             Self::Subscription => "The session's user may not have its subscriptions on the primary",
             Self::MissedMessage => Code::MissedMessage.text(),
+            Self::Tracking => "The primary cannot track keys as the session has asked",
             Self::Rights => "The session's user may not run the commands that set its state up",
         })
     }

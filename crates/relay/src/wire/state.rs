@@ -95,6 +95,8 @@ pub struct State {
     pub watches: Option<Watches>,
     /// The session gets invalidations, so its cache goes stale while its link is silent.
     pub is_tracking: bool,
+    /// Rule 47: the options of `CLIENT TRACKING` in the engine's encoding, if they can move.
+    pub tracking_mode: Option<Vec<u8>>,
     /// The session is blocked in a request that names the ends of streams.
     pub stream_ends: Option<StreamEnds>,
 }
@@ -114,7 +116,7 @@ impl State {
             Login::Password { user, password } => fields.extend([("user", &user[..]), ("password", password)]),
             Login::Certificate(user) => fields.push(("certified", user)),
         }
-        let others: [(&str, &[u8]); 18] = [
+        let others: [(&str, &[u8]); 19] = [
             ("admitted", if self.is_admitted { b"1" } else { b"" }),
             ("db", db.as_bytes()),
             ("protocol", if self.is_resp3 { b"3" } else { b"2" }),
@@ -132,6 +134,7 @@ impl State {
             ("queued-from", queued_from.as_bytes()),
             ("failed", if self.transaction.has_failed { b"1" } else { b"" }),
             ("tracking", if self.is_tracking { b"1" } else { b"" }),
+            ("tracking-mode", self.tracking_mode.as_deref().unwrap_or_default()),
             ("stream-ends", &stream_ends),
         ];
         fields.extend(others.into_iter().filter(|(_, value)| !value.is_empty()));
@@ -178,6 +181,7 @@ impl State {
                 b"queued-from" => state.transaction.queued_from = Some(parse_i64(&value)?.try_into().ok()?),
                 b"failed" => state.transaction.has_failed = value == b"1",
                 b"tracking" => state.is_tracking = value == b"1",
+                b"tracking-mode" => state.tracking_mode = Some(value),
                 b"stream-ends" => state.stream_ends = Some(StreamEnds::decode(&value)?),
                 _ => {}
             }

@@ -83,6 +83,7 @@ fn take_session(services: &mut Services, e: &mut Engine, a: &Args, caller: Calle
     };
     refuse_reserve(services, e)?;
 
+    let flushes_caches = introduction.flushes_caches;
     let now_ms = e.core.steady_ms();
     let host = &mut SessionHost::introducing(e, &mut services.membership, a);
     let Response { answer, replay } = match services.relay.primary.sessions.introduce(now_ms, introduction, host) {
@@ -93,7 +94,7 @@ fn take_session(services: &mut Services, e: &mut Engine, a: &Args, caller: Calle
 
     answer.encode(e.core.out());
     if let Answer::Relaying { has_messages, grant, .. } = answer {
-        e.relayed.begin_frames(&mut e.core, LinkTerms { is_proxy, has_messages, grant });
+        e.relayed.begin_frames(&mut e.core, LinkTerms { is_proxy, has_messages, flushes_caches, grant });
         relayed::deliver_replay(&mut e.core, &replay);
     }
     Ok(())

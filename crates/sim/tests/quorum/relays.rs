@@ -37,6 +37,7 @@ fn relays_serve_lapse_and_bring_idle_clients_back() {
     assert!(all.resolutions >= 200 && all.restored_writes >= 50 && all.reads_again >= 1, "{all:?}");
     assert!(all.relayed_elements >= 1000 && all.silent_proxies >= 10 && all.fenced_links >= 10, "{all:?}");
     assert!(all.heard_messages >= 500 && all.resumed_subscribers >= 20 && all.replays >= 5, "{all:?}");
+    assert!(all.flushed_caches >= 20, "{all:?}");
 }
 
 /// Few sessions watch a key just when their primary is lost, so this takes more worlds.
@@ -83,6 +84,11 @@ fn each_broken_rule_of_the_contact_is_found() {
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
     }
+}
+
+#[test]
+fn a_cache_that_outlasts_a_move_is_found() {
+    assert_found(sim::quorum::CACHE_OUTLASTS_LINK, 1, |plan| with(Mutant::KeepsCache, || run(&plan, false)));
 }
 
 #[test]

@@ -9,6 +9,7 @@ use crate::clients::pause::Holder;
 use crate::clients::pubsub::commands_of;
 use crate::clients::sessions::{Leaving, LinkTerms, is_bound, is_movable_subscriber, is_session_id};
 use crate::clients::timeouts::with_timeout;
+use crate::clients::tracking::Interest;
 use crate::clients::{Client, ClientFlags, ClientKey};
 use crate::engine::big_reads::Workers;
 use crate::engine::core::client_lines::check_name;
@@ -75,6 +76,7 @@ pub fn restore_session(
     if !may_subscribe_to_all(core, &token.subscriptions) {
         return Err(RestoreError::Subscription);
     }
+    let interest = state.tracking_mode.as_deref().map(|mode| interest_of(core, mode)).transpose()?;
     if !token.scripts.iter().all(|script| restore_script(core, script)) {
         return Err(RestoreError::Script);
     }
@@ -93,8 +95,21 @@ pub fn restore_session(
     if has_watched {
         restore_watches(core, watches);
     }
+    if let Some(interest) = interest {
+        core.tracker().track(interest);
+    }
     core.store.no_touch = core.clients.caller_has(ClientFlags::NO_TOUCH);
     Ok(())
+}
+
+/// Rule 47: what the running client is to track, as a session with this mode.
+fn interest_of(core: &Core, mode: &[u8]) -> Result<Interest, RestoreError> {
+    let client = core.clients.client();
+    let may_track = client.authenticated && client.tracking.is_none() && core.may_run(&["client", "tracking", "on"]);
+    if !may_track {
+        return Err(RestoreError::Tracking);
+    }
+    Interest::decode(mode).ok_or(RestoreError::Tracking)
 }
 
 /// Rule 32: the running client is a session whose watched keys count as changed so far. It watches them again if the

@@ -118,6 +118,21 @@ impl Journal {
         }
     }
 
+    /// The `len` bytes before `replied` are a push. A receipt copies it like a reply, since the relay counts all bytes.
+    pub fn note_push(&mut self, out: &Out, replied: u64, len: u64) {
+        // Behind other bytes that are not noted yet, the push counts as a part of the next reply.
+        if len == 0 || self.replied + len != replied {
+            return;
+        }
+
+        self.replied = replied;
+        if self.pieces.len() as u64 + len > COPY_BYTES_MAX {
+            return self.forget_all();
+        }
+        Piece::begin_copy(&mut self.pieces, len);
+        out.read_last(len as usize, |bytes| self.pieces.extend_from_slice(bytes));
+    }
+
     /// The last reply has ended a wait. The next requests run right after it has left, so their receipts must copy it.
     pub fn note_awaited(&mut self) {
         self.awaited = self.replied;

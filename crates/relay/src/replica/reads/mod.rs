@@ -267,7 +267,7 @@ impl LocalReads {
     }
 
     fn release(&mut self, session: &mut Session, run: Run, mut replies: Vec<u8>) -> Result<(), Reason> {
-        if !session.is_at_rest() {
+        if !session.allows_local_reads() {
             return Err(Reason::Session);
         }
         session.read_parts().replies.append(&mut replies);
@@ -376,7 +376,7 @@ fn may_read<'a>(session: &'a Session, data: &impl Data) -> Result<(&'a Link, App
     if !session.is_answered() || session.reads().relayed > session.client().requests.forwarded() {
         return Err(Reason::Pipeline);
     }
-    if !session.is_at_rest() {
+    if !session.allows_local_reads() {
         return Err(Reason::Session);
     }
     let applied = data.applied()?;

@@ -136,6 +136,8 @@ pub struct Counts {
     pub heard_messages: u64,
     /// Subscribers that have continued on another primary.
     pub resumed_subscribers: u64,
+    /// The tracking clients whose caches a move has emptied.
+    pub flushed_caches: u64,
     /// Those of them that had missed messages.
     pub replays: u64,
     /// Doubts that a primary has resolved.
@@ -251,6 +253,7 @@ impl std::ops::AddAssign for Counts {
         self.fenced_links += other.fenced_links;
         self.heard_messages += other.heard_messages;
         self.resumed_subscribers += other.resumed_subscribers;
+        self.flushed_caches += other.flushed_caches;
         self.replays += other.replays;
         self.resolutions += other.resolutions;
         self.restored_writes += other.restored_writes;

@@ -100,6 +100,8 @@ pub const BACKLOG_SUFFICES: &str = "a session is closed for a backlog that is lo
 pub const SUBSCRIBER_IS_LOST: &str = "a short silence closes a proxy's subscriber";
 /// The proxy has heard no machine for more than 4 s.
 const CACHE_STAYS_STALE: &str = "a tracking client outlasts the silence of its link";
+/// The next link brings no invalidation for the keys that the client has read.
+pub const CACHE_OUTLASTS_LINK: &str = "a tracking client leaves its link, and keeps its cache";
 /// The former primary has been silent for a second, so it will send no invalidation for the writes on the next one.
 pub const CACHE_MISSES_WRITES: &str = "a session continues on the next primary while a tracking client stays behind";
 /// It may be the primary of a site that an operator has replaced, whose writes the group will never have.
@@ -152,6 +154,8 @@ pub struct Relaying {
     pub has_big_reads: bool,
     /// Callers also wait for the end of a stream, and watch keys before their transactions.
     pub waits_and_watches: bool,
+    /// The proxy's tracking client redirects its invalidations, so it cannot move.
+    pub redirects_invalidations: bool,
 }
 
 impl Relaying {
@@ -165,6 +169,7 @@ impl Relaying {
         sets_up_between: false,
         has_big_reads: false,
         waits_and_watches: false,
+        redirects_invalidations: true,
     };
 }
 

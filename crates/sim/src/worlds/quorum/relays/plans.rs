@@ -55,7 +55,14 @@ impl Plan {
         // A reset would end a silence before it has lasted.
         let resets_trunks = !is_undisturbed && Rng::new(self.seed ^ 0x4E5E7).below(2) == 0;
         let commits_messages = Rng::new(self.seed ^ 0x3E55).below(8) > 0;
-        self.relaying = Some(Relaying { undisturbed_until, resets_trunks, commits_messages, ..Relaying::USUAL });
+        let redirects_invalidations = self.seed.is_multiple_of(3);
+        self.relaying = Some(Relaying {
+            undisturbed_until,
+            resets_trunks,
+            commits_messages,
+            redirects_invalidations,
+            ..Relaying::USUAL
+        });
         self
     }
 

@@ -229,6 +229,10 @@ impl Primary {
                 [b"BRPOP"] => {
                     self.session(socket).job_at = Some(around.wire.now + pick(&mut around.wire.rng, &JOB_WAITS_MS))
                 }
+                [b"TRACK"] if !around.relaying().redirects_invalidations => {
+                    self.session(socket).track();
+                    out.ok();
+                }
                 [name @ (b"SUBSCRIBE" | b"TRACK")] => {
                     self.session(socket).bind(name == b"TRACK");
                     out.ok();

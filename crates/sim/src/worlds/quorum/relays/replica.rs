@@ -402,6 +402,8 @@ impl Replica {
             stayers.check_health(around.now_ms, self.sockets.silent_ms(around.now_ms, socket), &mut self.core);
         }
 
+        stayers.refill_cache(around.now_ms, &mut self.core);
+
         let mut hasty = stayers.hasty.filter(|id| self.core.sessions().has(*id));
         if let Some(id) = hasty
             && stayers.hurry(around, id, &mut self.core)
@@ -464,6 +466,8 @@ impl Replica {
             around.find(LOGIN_GETS_ERROR);
         } else if id == LISTENER {
             self.listener.receive(around, &replies);
+        } else if let (TRACKER, Some(stayers)) = (id, &mut self.stayers) {
+            stayers.update_cache(around, &replies, self.core.sessions().is_closing(id));
         } else if let Some(stayers) = self.stayers.as_mut().filter(|_| id >= SUBSCRIBER) {
             if !replies.is_empty() {
                 stayers.receive(id, &replies);
@@ -542,6 +546,9 @@ impl Replica {
                 around.wire.tell(|| format!("the proxy moves {count} sessions off a silent trunk"))
             }
             Action::Disconnect(link) => {
+                if let (LinkId::Session(id), Some(stayers)) = (link, &mut self.stayers) {
+                    stayers.note_end_of_link(id);
+                }
                 if let (LinkId::Session(id), Some(socket), Some(stayers)) =
                     (link, self.links.conn(link), &mut self.stayers)
                 {

@@ -135,7 +135,16 @@ impl Session {
         self.waiting.push_back((request.into(), end));
     }
 
-    /// `SUBSCRIBE`, or with `is_tracking` `TRACK`.
+    /// `TRACK` in a world without redirections.
+    pub fn track(&mut self) {
+        self.change_state(|state| {
+            state.is_tracking = true;
+            state.is_resp3 = true;
+            state.tracking_mode = Some(b"reads".into());
+        });
+    }
+
+    /// `SUBSCRIBE`, or with `is_tracking` a `TRACK` that redirects its invalidations.
     pub fn bind(&mut self, is_tracking: bool) {
         self.change_state(|state| state.is_tracking = is_tracking);
         self.is_bound = true;
