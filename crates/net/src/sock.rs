@@ -134,25 +134,41 @@ pub fn set_keepalive(fd: impl AsFd, secs: u64) -> io::Result<()> {
     Ok(())
 }
 
+/// The option that limits the pause between two retransmissions. It is not in `libc` yet.
+const TCP_RTO_MAX_MS: i32 = 44;
+/// That limit for a socket of [`retransmit_each_second`].
+const SHORT_PAUSE_MS: i32 = 1000;
+
 /// Makes a TCP socket retransmit at least once a second, so that it resumes within a second of a cut's end. Otherwise
 /// the pauses between its attempts double, up to two minutes.
 ///
 /// # Errors
 /// Before Linux 6.15. The socket is unchanged then.
 pub fn retransmit_each_second(fd: impl AsFd) -> io::Result<()> {
-    /// Not in `libc` yet.
-    const TCP_RTO_MAX_MS: i32 = 44;
     /// The kernel would otherwise give up after 15 of these short pauses. The limit also ends a connection whose peer
     /// reads nothing, so it must outlast a slow command.
     const GIVE_UP_MS: i32 = 600_000;
 
     let fd = fd.as_fd();
     set_option(fd, libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT, GIVE_UP_MS)?;
-    let result = set_option(fd, libc::IPPROTO_TCP, TCP_RTO_MAX_MS, 1000);
+    let result = set_option(fd, libc::IPPROTO_TCP, TCP_RTO_MAX_MS, SHORT_PAUSE_MS);
     if result.is_err() {
         set_option(fd, libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT, 0)?;
     }
     result
+}
+
+/// Keeps a socket of [`retransmit_each_second`] open while its machine has no route. Call this each second.
+///
+/// Bytes that cannot leave the machine count as unanswered probes, and the kernel gives up after 15 of those, whatever the
+/// time. So the pauses grow meanwhile. The socket still resumes at once, because each heartbeat tries the route again.
+pub(crate) fn outlast_missing_route(fd: impl AsFd) -> io::Result<()> {
+    const UNANSWERED_PROBES: u8 = 3;
+    /// The remaining probes then take more than a minute.
+    const LONG_PAUSE_MS: i32 = 10_000;
+
+    let lacks_route = tcp_info(&fd).is_some_and(|info| info.tcpi_probes >= UNANSWERED_PROBES && info.tcpi_unacked == 0);
+    set_option(fd, libc::IPPROTO_TCP, TCP_RTO_MAX_MS, if lacks_route { LONG_PAUSE_MS } else { SHORT_PAUSE_MS })
 }
 
 /// Whether this kernel supports [`retransmit_each_second`].
@@ -177,6 +193,13 @@ pub fn queued_bytes(fd: impl AsFd) -> usize {
 /// For how long the peer of a TCP socket has owed an acknowledgement, and has sent none. `None` if it owes none, or if
 /// the kernel does not tell. A peer that merely reads nothing owes none while it answers the probes of its window.
 pub fn unacknowledged_for(fd: impl AsFd) -> Option<Duration> {
+    let info = tcp_info(fd)?;
+    // The answer to one probe may be on its way.
+    let owes = info.tcpi_unacked > 0 || info.tcpi_probes > 1;
+    owes.then(|| Duration::from_millis(info.tcpi_last_ack_recv.into()))
+}
+
+fn tcp_info(fd: impl AsFd) -> Option<libc::tcp_info> {
     // SAFETY: the struct has only integers, for which zero is a valid value.
     let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
     let mut len = size_of_val(&info) as libc::socklen_t;
@@ -184,9 +207,7 @@ pub fn unacknowledged_for(fd: impl AsFd) -> Option<Duration> {
 
     // SAFETY: the kernel writes at most `len` bytes, which is the size of `info`.
     let result = unsafe { libc::getsockopt(fd, libc::IPPROTO_TCP, libc::TCP_INFO, (&raw mut info).cast(), &mut len) };
-    // The answer to one probe may be on its way.
-    let owes = result == 0 && (info.tcpi_unacked > 0 || info.tcpi_probes > 1);
-    owes.then(|| Duration::from_millis(info.tcpi_last_ack_recv.into()))
+    (result == 0).then_some(info)
 }
 
 /// Makes a TCP socket take no more bytes while this many have not left (`TCP_NOTSENT_LOWAT`).

@@ -123,6 +123,15 @@ impl Net {
         assert!(Command::new("nice").args(["-n", "-20", "sh", "-c", &steps]).status().unwrap().success());
     }
 
+    /// For a time, a host has no route to the others, as while its network is being set up again.
+    pub fn withdraw_route(&self, host: usize, length: Duration) {
+        let change =
+            |verb| batch(Some(&self.namespace(host)), &[format!("route {verb} 10.77.0.0/24 dev eth0")]).unwrap();
+        change("del");
+        std::thread::sleep(length);
+        change("add");
+    }
+
     /// The near and the far end of each connection that `host` has with one of `others`.
     pub fn flows(&self, host: usize, others: &[usize]) -> Vec<[SocketAddr; 2]> {
         let mut command = Command::new("ss");

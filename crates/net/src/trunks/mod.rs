@@ -391,6 +391,14 @@ impl Net {
         }
     }
 
+    /// Keeps the trunks open while this machine has no route. Call this each second.
+    pub fn outlast_missing_routes(&self) {
+        for fd in self.trunks.open.iter().filter_map(|conn| self.fd(*conn)) {
+            // An older kernel lacks the option, and its pauses grow by themselves.
+            _ = crate::sock::outlast_missing_route(fd);
+        }
+    }
+
     /// Sends a sign of life over one trunk. Any other connection is ignored.
     pub fn send_heartbeat(&mut self, conn: ConnId) {
         if let Some(trunk) = find_trunk(&mut self.trunks.trunks, conn) {

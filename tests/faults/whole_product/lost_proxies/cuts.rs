@@ -161,6 +161,21 @@ fn subscribers_and_new_connections_work_soon_after_a_long_cut() {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
+fn a_subscriber_outlasts_25_seconds_in_which_the_proxy_has_no_route() {
+    let Some(site) = Site::found_patient() else { return };
+    let mut primary = site.admin(site.settle());
+    let proxy = calm_proxy(&site);
+    let mut subscriber = subscriber(&proxy, "news");
+
+    site.net.withdraw_route(HOST, Duration::from_secs(25));
+    let healed = Instant::now();
+    primary.call(&["PUBLISH", "news", "after the cut"]);
+    assert_eq!(texts(&subscriber.reply()), ["message", "news", "after the cut"]);
+    expect_within(Duration::from_secs(3), healed.elapsed(), "resuming with the route");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
 fn writers_continue_within_seconds_when_a_nat_forgets_its_flows() {
     let Some(site) = Site::found_patient() else { return };
     let proxy = calm_proxy(&site);

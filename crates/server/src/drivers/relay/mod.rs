@@ -351,6 +351,7 @@ impl Relay {
     /// Applies the current options and the limits of clients, and closes the links that other relays have left open.
     pub fn each_second(&mut self, cx: &mut Context) {
         cx.connections.net_mut().send_heartbeats(net::Side::Accepting);
+        cx.connections.net().outlast_missing_routes();
         self.update_notice(cx, true);
         self.tell_links(cx, LinkEvent::Second);
         if !self.core.is_empty() {
