@@ -36,8 +36,9 @@ services:
     command: >-
       sh -c 'sed "s/@.*/@proxy:6378/" /app/url >/proxy/new && chmod a+r /proxy/new && mv /proxy/new /proxy/url
       && cp -R /app/. /etc/rekindle && chown -R redis /etc/rekindle /data
-      && exec gosu redis rekindle proxy /etc/rekindle --dir /data --bind 0.0.0.0 --port 6378'
+      && exec gosu redis rekindle proxy /etc/rekindle --dir /data --bind 0.0.0.0 --port 6378 --shutdown-timeout 20'
     restart: always
+    stop_grace_period: 30s
     # /readyz would hold the application back until the group is founded.
     healthcheck: {test: [CMD, wget, "-Y", "off", -qO, /dev/null, "http://127.0.0.1:6377/healthz"], interval: 2s}
     depends_on: [db1, db2, db3]

@@ -6,7 +6,7 @@ use base::machine::{PROXY_PORT, files};
 use base::rights::Role;
 
 /// The options that a proxy takes.
-pub const OPTIONS: [&str; 28] = [
+pub const OPTIONS: [&str; 29] = [
     "admin-bind",
     "admin-port",
     "admin-token",
@@ -27,6 +27,7 @@ pub const OPTIONS: [&str; 28] = [
     "pidfile",
     "port",
     "primary-port-timeout",
+    "shutdown-timeout",
     "supervised",
     "tcp-keepalive",
     "tls-ca-cert-file",
@@ -88,6 +89,8 @@ impl Config {
             self.bind.0 = vec!["127.0.0.1".into(), "-::1".into()];
         }
         self.imply("protected-mode", "no");
+        // Docker kills a container ten seconds after its signal.
+        self.imply("shutdown-timeout", "8");
         self.imply("admin-port", &(self.port.get() - 1).max(0).to_string());
         self.primary_port.0 = std::mem::take(&mut self.port.0);
         self.save.0.clear();

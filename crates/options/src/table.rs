@@ -445,7 +445,8 @@ options! {
     min_replicas_max_lag: Natural = Int(10), "min-replicas-max-lag" | "min-slaves-max-lag", Live, Works(Failover), unit "seconds";
     /// How long the event loop may stall before the stacks of all threads are logged, once for each stall; 0 for never.
     watchdog_period: Natural = Int(0), "watchdog-period", Hidden, Works(Logging), unit "milliseconds", hook Watchdog;
-    /// How long a stopping primary pauses writes and waits for its replicas to catch up, or for one to take over.
+    /// How long a stopping primary pauses writes and waits for its replicas to catch up, or for one to take over. A stopping proxy serves its
+    /// clients for so long, by default 8 s.
     shutdown_timeout: Natural = Int(10), "shutdown-timeout", Live, Works(Process), unit "seconds";
     /// How many waiting replicas end `repl-diskless-sync-delay` early; 0 always waits it out.
     repl_diskless_sync_max_replicas: Natural = Int(0), "repl-diskless-sync-max-replicas", Live, Works(Replication), unit "replicas";

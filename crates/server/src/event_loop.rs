@@ -6,6 +6,7 @@
 //! ```
 
 mod events;
+mod stop_signals;
 
 use engine::engine::relayed;
 pub use events::WorkerEvent;
@@ -22,7 +23,7 @@ use crate::os::hangs::{self, HangGuard};
 use crate::os::launch::Launch;
 use crate::os::log::{self, log};
 use crate::os::purger::Purger;
-use crate::os::{clock, process, signals};
+use crate::os::{clock, process};
 use crate::services::{Mode, Services};
 use engine::clients::ClientKey;
 use engine::engine::{Action as EngineAction, Conditions, Engine};
@@ -36,6 +37,7 @@ use options::Hook;
 use std::process::ExitCode;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
+use stop_signals::StopSignals;
 
 /// The owner of the engine, the connections and all drivers.
 pub struct EventLoop {
@@ -52,6 +54,7 @@ pub struct EventLoop {
     workers: Receiver<WorkerEvent>,
     /// Reports that wait for the end of a script.
     held: Vec<WorkerEvent>,
+    stop_signals: StopSignals,
     /// Set when the loop is to end.
     exit: Option<ExitCode>,
     /// The process starts again when the loop has ended.
@@ -96,6 +99,7 @@ impl EventLoop {
             hang_guard: HangGuard::default(),
             workers,
             held: Vec::new(),
+            stop_signals: StopSignals::default(),
             exit: None,
             restarts: false,
             launch,
@@ -352,6 +356,10 @@ impl EventLoop {
             round::input(self, |this| this.handle(Event::Stop(StopEvent::ScriptOverdue)));
         }
 
+        if let Some(stop) = self.stop_signals.poll(&self.engine, &self.services) {
+            round::input(self, |this| this.handle(Event::Stop(stop)));
+        }
+
         self.services.note_history(&self.engine);
         if let Some(seconds) = self.timers.begin_second(self.engine.core.steady_ms()) {
             self.each_second(seconds);
@@ -473,7 +481,11 @@ impl EventLoop {
         match report {
             // The data of a full sync must not replace the old data while a suspended script still works on it.
             WorkerEvent::Replication(ref event) if is_suspended && event.replaces_data() => self.held.push(report),
-            WorkerEvent::Signal(signal) => self.signalled(signal),
+            WorkerEvent::Signal(signal) => {
+                if let Some(stop) = self.stop_signals.receive(signal, &self.engine, &self.services) {
+                    self.handle(Event::Stop(stop));
+                }
+            }
             WorkerEvent::Member(event) => self.handle(event),
             WorkerEvent::Replication(event) => {
                 let received = self.services.replication.report(context!(self), event);
@@ -511,21 +523,6 @@ impl EventLoop {
                 self.exit = Some(ExitCode::FAILURE);
             }
         }
-    }
-
-    fn signalled(&mut self, signal: i32) {
-        let config = self.engine.config();
-        let is_interrupt = signal == signal_hook::consts::SIGINT;
-        let mode = if is_interrupt { config.shutdown_on_sigint } else { config.shutdown_on_sigterm };
-        let name = signals::name_of_stop(signal);
-        let mode = crate::config::member::stop_mode(config, mode);
-
-        self.handle(Event::Stop(StopEvent::Signal {
-            name,
-            mode,
-            is_interrupt,
-            waits_for_tick: self.services.cron_paused,
-        }));
     }
 
     // Routing of actions.

@@ -485,7 +485,7 @@ fn sigterm_lets_a_request_finish() {
     let group = group(&[]);
     let folder = Folder::new();
     let socket = folder.file("proxy.sock");
-    let mut proxy = Proxy::before(&group, &["--unixsocket", &socket]);
+    let mut proxy = Proxy::before(&group, &["--unixsocket", &socket, "--shutdown-timeout", "1"]);
     let [mut idle, mut writer] = [(); 2].map(|()| proxy.session());
     assert!(idle.answers() && writer.answers());
 
@@ -505,6 +505,40 @@ fn sigterm_lets_a_request_finish() {
     }
     assert_eq!(writer.reply(), Value::Int(1));
     assert_cut(&mut writer);
+    assert!(proxy.process.as_mut().unwrap().0.wait_for_end().success());
+}
+
+/// A proxy that has got SIGTERM while the returned worker was connected, and would wait for ten minutes.
+fn lingering(group: &Voters) -> (Proxy, Client) {
+    let proxy = Proxy::before(group, &["--shutdown-timeout", "600"]);
+    let mut worker = proxy.session();
+    assert!(worker.answers());
+    signals::send(proxy.pid(), "TERM");
+    expect_log(|| proxy.log(), "The proxy serves until its last client has left");
+    (proxy, worker)
+}
+
+#[test]
+fn after_sigterm_a_worker_can_put_its_job_back_and_the_proxy_ends_with_its_last_client() {
+    let group = group(&[]);
+    let (mut proxy, mut worker) = lingering(&group);
+
+    // The worker finishes its wait first, which takes longer than a drain would leave it.
+    assert_eq!(worker.call(&["BRPOP", "jobs", "1.5"]), Value::NullArray);
+    assert_eq!(proxy.session().call(&["LPUSH", "jobs", "first"]), Value::Int(1));
+    assert_eq!(worker.call(&["LPUSH", "jobs", "second"]), Value::Int(2));
+
+    drop(worker);
+    assert!(proxy.process.as_mut().unwrap().0.wait_for_end().success());
+}
+
+#[test]
+fn a_second_signal_ends_the_wait_for_the_clients() {
+    let group = group(&[]);
+    let (mut proxy, mut worker) = lingering(&group);
+
+    signals::send(proxy.pid(), "TERM");
+    assert_cut(&mut worker);
     assert!(proxy.process.as_mut().unwrap().0.wait_for_end().success());
 }
 

@@ -38,6 +38,8 @@ data:
                 {{- /* The port must change together with the probe, so it is not in the ConfigMap. */}}
                 - --port
                 - {{ quote $port }}
+                - --shutdown-timeout
+                - "20"
                 {{- if $tls.authClients }}
                 - --tls-cert-file
                 - /etc/rekindle-proxy/tls.crt
