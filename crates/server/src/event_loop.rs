@@ -234,8 +234,8 @@ impl EventLoop {
                 net::Event::Accepted { listener, conn } => match self.services.sockets.kind(listener) {
                     Listening::Bus => self.in_cluster(|driver, cx| driver.accepted(cx, conn)),
                     kind @ (Listening::Tcp | Listening::Tls | Listening::Unix | Listening::Primary { .. }) => {
-                        let reserve = (&mut self.services.sockets.reserve, self.services.relay.links_in_reserve());
-                        accept::accepted(context!(self), reserve, conn, kind);
+                        let sockets = (&mut self.services.sockets, self.services.relay.links_in_reserve());
+                        accept::accepted(context!(self), sockets, conn, kind);
                     }
                 },
                 net::Event::AcceptFailed { .. } if hangs::has_closed_ports() => {}
@@ -400,6 +400,8 @@ impl EventLoop {
         if let Some(admin) = &mut self.admin {
             admin.run_thread(self.engine.config());
         }
+
+        self.services.sockets.is_full = accept::is_full(context!(self));
 
         self.services.relay.each_second(context!(self));
         self.renew_logins();

@@ -38,7 +38,7 @@ fn check_group(flags: &[&str]) {
 
     shop.start(&[restarted]);
     assert!(holds_within(PATIENCE, || shop.info(restarted, "master_link_status") == "up"), "the voter stays out");
-    wait_until(PATIENCE, || shop.run(&["group"]).printed.contains("survives the loss of 1 machine"));
+    wait_until(PATIENCE, || shop.run(&["group", "--json"]).printed.contains("clients-refused"));
     for client in &mut relayed {
         assert_eq!(client.text(&["PING"]), "PONG");
     }

@@ -167,3 +167,17 @@ fn the_doctor_names_refused_commands_and_logins_but_no_password() {
     let as_monitor = ["doctor", &shop.host(0), "--user", "monitor", "-a", &shop.read("monitor.password")];
     shop.run_until(&as_monitor, 1, &["which this user may not read: 6."]);
 }
+
+#[test]
+fn a_group_whose_primary_refuses_clients_is_not_healthy() {
+    let shop = Shop::founded(3, &["--no-tls"]);
+    let primary = shop.primary();
+    let mut admin = shop.admin(primary);
+    let _applications: Vec<Client> = (0..20).map(|_| shop.app(primary)).collect();
+
+    admin.ok(&["CONFIG", "SET", "maxclients", "20"]);
+    let printed = shop.run(&["group"]).printed;
+    assert!(printed.contains("clients-refused") && printed.contains("has reached maxclients"), "{printed}");
+    admin.ok(&["CONFIG", "SET", "maxclients", "10000"]);
+    shop.run_until(&["group"], 0, &["shop is healthy"]);
+}

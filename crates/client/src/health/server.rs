@@ -33,6 +33,7 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
         kept_copies(seen, found);
         super::capacity::examine(topology, seen, found);
         maxmemory(seen, found);
+        maxclients(seen, found);
         archive(seen, found);
     }
     for at in 0..topology.nodes.len() {
@@ -197,6 +198,17 @@ fn maxmemory(seen: Seen, found: &mut Findings) {
         let cure = "Raise the limit with CONFIG SET maxmemory, delete data, or choose a maxmemory-policy that evicts.";
         found.add(Warning, "memory-full", at, &reason, cure).summarize("Memory is nearly used up");
     }
+}
+
+fn maxclients(seen: Seen, found: &mut Findings) {
+    if !seen.server.refuses_clients {
+        return;
+    }
+
+    let severity = if seen.node.role == Role::Primary { Critical } else { Warning };
+    let reason = "The server has reached maxclients, so it refuses new clients.";
+    let cure = "Look for an application that leaks connections with CLIENT LIST, or raise maxclients and ulimit -n.";
+    found.add(severity, "clients-refused", &[seen.at], reason, cure).summarize("New clients are refused");
 }
 
 fn writes(seen: Seen, found: &mut Findings) {

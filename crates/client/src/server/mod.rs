@@ -90,6 +90,8 @@ pub struct Server {
     pub site: Option<String>,
     /// The server has been told to stop.
     pub is_stopping: bool,
+    /// The server has reached `maxclients`, and accepts only the group's own connections and the operator's.
+    pub refuses_clients: bool,
     /// While the server loads its data, the bytes that it has read.
     pub loaded_bytes: Option<u64>,
     /// How far it has got with a load or a full sync.
@@ -214,6 +216,7 @@ impl Server {
             zone: info.text("availability_zone"),
             site: info.text("site"),
             is_stopping: info.text("shutdown_in_milliseconds").is_some(),
+            refuses_clients: info.is_on("group_refuses_clients"),
             loaded_bytes: info.is_on("loading").then(|| info.count("loading_loaded_bytes")),
             intake: Intake::of(info),
             writes: Writes::of(info, &memory),

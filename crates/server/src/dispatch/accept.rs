@@ -3,7 +3,7 @@
 use super::context::Context;
 use crate::io::Connections;
 use crate::listening::reserve::{Limits, Reserve};
-use crate::listening::sockets::Listening;
+use crate::listening::sockets::{Listening, Sockets};
 use crate::os::log::log;
 use base::host::is_local_client;
 use base::private::Private;
@@ -19,8 +19,13 @@ use tls::Priority;
 const FULL: &[u8] = b"-ERR max number of clients reached\r\n";
 const PROTECTED_MODE: &[u8] = b"-DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user. In this mode connections are only accepted from the loopback interface. If you want to connect from external computers to Redis you may adopt one of the following solutions: 1) Just disable protected mode sending the command 'CONFIG SET protected-mode no' from the loopback interface by connecting to Redis from the same host the server is running, however MAKE SURE Redis is not publicly accessible from internet if you do so. Use CONFIG REWRITE to make this change permanent. 2) Alternatively you can just disable the protected mode by editing the Redis configuration file, and setting the protected mode option to 'no', and then restarting the server. 3) If you started the server manually just for testing, restart it with the '--protected-mode no' option. 4) Set up an authentication password for the default user. NOTE: You only need to do one of the above things in order for the server to start accepting connections from the outside.\r\n";
 
+/// Whether the server refuses an application's next connection.
+pub fn is_full(cx: &mut Context) -> bool {
+    Limits::of(cx.engine.config(), cx.membership.group().is_some()).refuse_clients_at(cx.connections.len())
+}
+
 /// A connection has come in. `own_links` of the open connections take no client's place.
-pub fn accepted(cx: &mut Context, (reserve, own_links): (&mut Reserve, usize), id: ConnId, socket: Listening) {
+pub fn accepted(cx: &mut Context, (sockets, own_links): (&mut Sockets, usize), id: ConnId, socket: Listening) {
     let Context { engine, connections, membership, .. } = cx;
     let is_unix = socket == Listening::Unix;
     let socket = if engine.config().kind().runs_requests() { socket } else { Listening::Primary { is_secure: false } };
@@ -30,7 +35,9 @@ pub fn accepted(cx: &mut Context, (reserve, own_links): (&mut Reserve, usize), i
         addr = format!("{}:0", as_word(engine.config().unixsocket.get()));
     }
     let limits = Limits::of(engine.config(), membership.group().is_some()).besides(own_links);
-    let is_in_reserve = connections.len() >= limits.shared;
+    let is_in_reserve = limits.refuse_clients_at(connections.len());
+    sockets.is_full = is_in_reserve;
+    let reserve = &mut sockets.reserve;
     let is_refused = match socket {
         Listening::Primary { .. } => is_in_reserve,
         Listening::Tcp | Listening::Tls | Listening::Unix | Listening::Bus => {
@@ -82,10 +89,10 @@ const CHANNEL_PORTS: u32 = 32_767;
 
 /// A relay has opened a channel. It becomes a client as a socket from that relay would, but never enters the reserve.
 pub fn opened(cx: &mut Context, trunk: ConnId, id: ConnId) {
-    let Context { engine, connections, membership, .. } = cx;
+    let is_full = is_full(cx);
+    let Context { engine, connections, .. } = cx;
     engine.stats_mut().connections += 1;
     let (addr, laddr) = connections.addresses(id);
-    let is_full = connections.len() >= Limits::of(engine.config(), membership.group().is_some()).shared;
     let is_protected = is_protected_from(engine, &addr);
     if is_full || is_protected && !lets_remote_clients_log_in(engine.config()) {
         engine.stats_mut().refused_connections += 1;

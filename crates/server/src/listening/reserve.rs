@@ -35,6 +35,11 @@ impl Limits {
         Self { shared: shared as usize, all: all as usize }
     }
 
+    /// Whether an application's next connection is refused while so many are open.
+    pub fn refuse_clients_at(self, connections: usize) -> bool {
+        connections >= self.shared
+    }
+
     /// Counts so many of the open connections as part of the reserve, so that they take no client's place.
     pub fn besides(self, own_links: usize) -> Self {
         Self { shared: self.all.min(self.shared + own_links), ..self }

@@ -107,6 +107,8 @@ pub struct Sockets {
     is_draining: bool,
     /// The clients that the ordinary ports have accepted although the server was full.
     pub reserve: Reserve,
+    /// The server was at `maxclients` when it last looked, which it does each second and for each new connection.
+    pub is_full: bool,
     /// The file of `unixsocket`, until that is removed.
     pub unix_file: Option<SocketFile>,
 }

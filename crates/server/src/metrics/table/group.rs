@@ -17,6 +17,7 @@ pub(super) fn group(source @ Source { services, e, reader, .. }: Source, out: &m
     let is_busy = services.obstacles(e).any(|obstacle| obstacle == NotReady::Busy);
     let obstacle = if is_busy { Some("BUSY".into()) } else { e.core.write_obstacle() };
     rows!(out, "group_writes" => obstacle.unwrap_or_else(|| "ok".into()););
+    rows!(out, "group_refuses_clients" => services.sockets.is_full;);
     if let Some(machine) = &e.config().group_machine.0 {
         rows!(out, "group_machine" => machine.to_string(););
     }
