@@ -84,6 +84,11 @@ impl Classes {
         self.0 & other.0 != 0
     }
 
+    /// The classes of both.
+    pub fn with(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
     /// Reads the letters; nothing where one is unknown.
     pub fn parse(letters: &[u8]) -> Option<Self> {
         let mut classes = Self::default();

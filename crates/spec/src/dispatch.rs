@@ -59,6 +59,8 @@ impl Flags {
     pub const AT_THE_BACK: Self = Self(1 << 48);
     /// Servers send the command to each other. `COMMAND DOCS` shows it as `syscmd`.
     pub const SYSTEM: Self = Self(1 << 49);
+    /// The arguments after the subcommand are names of options, or pairs of a name and a value.
+    pub const NAMES_OPTIONS: Self = Self(1 << 50);
     /// The arguments `$` and `+` mean the present end of a stream, so a later run would skip entries.
     pub const NAMES_STREAM_END: Self = Self(1 << 51);
     /// The command caches a script without running it.

@@ -1,6 +1,6 @@
 //! What only a new group has: a limit on its memory, logins without a user, and a choice of durability.
 
-use crate::support::client::{text, texts};
+use crate::support::client::{text, texts, words};
 use crate::support::groups::shop::Shop;
 use crate::support::{Client, Folder, PATIENCE, program, wait_until};
 use resp::Value;
@@ -147,7 +147,7 @@ fn the_doctor_names_refused_commands_and_logins_but_no_password() {
 
     let mut app = shop.app(shop.primary());
     for _ in 0..3 {
-        app.call(&["CONFIG", "SET", "notify-keyspace-events", "KEA"]);
+        app.call(&["CONFIG", "SET", "maxmemory", "0"]);
     }
     for (machine, user) in [(0, "ap\x1b[2J"), (1, "ap\x1b[2J"), (1, &password)] {
         assert_eq!(user_after(shop.port(machine), &["AUTH", user, "app"]), "WRONGPASS");
@@ -180,4 +180,46 @@ fn a_group_whose_primary_refuses_clients_is_not_healthy() {
     assert!(printed.contains("clients-refused") && printed.contains("has reached maxclients"), "{printed}");
     admin.ok(&["CONFIG", "SET", "maxclients", "10000"]);
     shop.run_until(&["group"], 0, &["shop is healthy"]);
+}
+
+#[test]
+fn an_application_may_add_keyspace_events_and_has_no_other_part_of_config() {
+    const OPTION: &str = "notify-keyspace-events";
+    let shop = Shop::founded(3, &["--no-tls"]);
+    let mut app = shop.app((shop.primary() + 1) % 3);
+    let classes = |client: &mut Client| {
+        let mut letters = texts(&client.call(&["CONFIG", "GET", OPTION]))[1].clone().into_bytes();
+        letters.sort_unstable();
+        String::from_utf8(letters).unwrap()
+    };
+
+    // These are the requests of Spring Session, of Traefik, and of a program that takes the option for its own.
+    for (value, expected) in [("Egx", "Egx"), ("KEA", "AEK"), ("Ex", "AEK"), ("", "AEK")] {
+        app.ok(&["CONFIG", "SET", OPTION, value]);
+        assert_eq!(classes(&mut app), expected);
+    }
+    for machine in 0..3 {
+        wait_until(PATIENCE, || classes(&mut shop.admin(machine)) == "AEK");
+    }
+
+    assert!(app.text(&["CONFIG", "SET", OPTION, "KEAm"]).contains("can add the class m"));
+    for line in [
+        "CONFIG SET notify-keyspace-events KEA maxmemory 1",
+        "CONFIG SET maxmemory 1",
+        "CONFIG GET notify-keyspace-events masterauth",
+        "CONFIG GET notify-keyspace-event*",
+        "CONFIG REWRITE",
+    ] {
+        assert!(app.text(&words(line)).starts_with("NOPERM"), "{line}");
+    }
+
+    // Events would show these users the names of keys that they may not read.
+    let mut admin = shop.admin(shop.primary());
+    for rules in ["~own:* &* +@all -@admin", "~* resetchannels +@all -@admin"] {
+        admin.ok(&words(&format!("ACL SETUSER other reset on >secret {rules}")));
+        let mut other = Client::tcp(shop.port(shop.primary())).unwrap().logged_in("other", "secret").unwrap();
+        assert!(other.text(&["CONFIG", "SET", OPTION, "KEA"]).starts_with("NOPERM"), "{rules}");
+    }
+    admin.ok(&["CONFIG", "SET", OPTION, ""]);
+    assert_eq!(classes(&mut app), "");
 }

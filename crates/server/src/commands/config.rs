@@ -4,7 +4,9 @@ use crate::os::log::{self, log};
 use crate::services::Services;
 use base::glob::glob_matches;
 use engine::engine::Engine;
+use engine::engine::core::event_rights::EVENTS_OPTION;
 use engine::error::{self, Error, Result};
+use options::notify::Classes;
 use options::{Hook, Mark, OPTIONS, OptionSpec};
 use resp::Args;
 use std::collections::BTreeMap;
@@ -79,6 +81,17 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         };
         let words: Vec<&[u8]> = words.iter().map(|w| &w[..]).collect();
         option.parse(&mut next, &words).map_err(|reason| refused(name, &reason))?;
+    }
+    if chosen.iter().any(|(option, _)| option.name == EVENTS_OPTION) && e.core.may_only_add_events() {
+        let present = e.config().notify_keyspace_events.0;
+        let added = next.notify_keyspace_events.0;
+        if added.any(Classes::KEY_MISS) && !present.any(Classes::KEY_MISS) {
+            return Err(refused(
+                &a[2],
+                "only a user who may run CONFIG SET can add the class m, since it slows all reads",
+            ));
+        }
+        next.notify_keyspace_events.0 = present.with(added);
     }
     for (option, name) in &chosen {
         if let Some(objection) = next.objection_to(option) {

@@ -6,6 +6,7 @@ mod budget;
 pub(crate) mod client_lines;
 pub(crate) mod clock;
 mod conditions;
+pub mod event_rights;
 pub(crate) mod footprints;
 pub(crate) mod frame;
 mod interface;

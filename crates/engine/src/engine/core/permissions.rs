@@ -130,7 +130,10 @@ impl Core {
     /// # Errors
     /// What the user may not use: the command, a key or a channel.
     pub(crate) fn check_rights_of_user(&self, user: &User, request: &Request) -> Result<(), Denial> {
-        user.check(&request.for_acl())?;
+        match user.check(&request.for_acl()) {
+            Err(Denial::Command) if self.is_request_for_events(user, request) => {}
+            verdict => verdict?,
+        }
 
         // Sentinels choose their primary by the hellos on a server's channel, so publishing there is as strong as `REPLICAOF`.
         let is_hello = request.command.spec.publishes() && request.args.get(1) == Some(HELLO_CHANNEL);
