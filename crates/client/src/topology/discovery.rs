@@ -40,6 +40,10 @@ pub const SURVEYED_SECTIONS: [&str; 11] = [
     "group",
 ];
 
+/// The sections that an archiver needs. Only Rekindle has the last two.
+const ARCHIVERS_SECTIONS: [&str; 8] =
+    ["server", "persistence", "replication", "cluster", "keyspace", "sentinel", "group", "position"];
+
 /// How to reach the nodes of a group.
 #[derive(Clone, Debug)]
 pub struct Discovery {
@@ -414,15 +418,19 @@ pub(super) fn asking(name: Option<&str>, asker: Asker) -> Visit<(Answer, Vec<Str
     let is_survey = asker == Asker::Survey;
     let name = name.map(str::to_owned);
     Arc::new(move |session| {
-        let sections = if is_survey { &SURVEYED_SECTIONS[..] } else { &[] };
+        let sections = match asker {
+            Asker::Tool => &[][..],
+            Asker::Archiver => &ARCHIVERS_SECTIONS,
+            Asker::Survey => &SURVEYED_SECTIONS,
+        };
         let mut info = session.call(&[&["INFO"], sections].concat())?;
         // Before Redis 7, INFO takes only one section.
-        if is_survey && matches!(&info, Value::Error(error) if error.starts_with(b"ERR")) {
+        if !sections.is_empty() && matches!(&info, Value::Error(error) if error.starts_with(b"ERR")) {
             info = session.call(&["INFO"])?;
         }
         let mut answer = Answer::new(&Refusal::check("info", info)?, session.admission());
         // A plain `INFO` leaves out the section `group`, which the verdict on the group's health needs.
-        if !is_survey && answer.report.product().0 == Product::Rekindle && !answer.report.is_sentinel() {
+        if sections.is_empty() && answer.report.product().0 == Product::Rekindle && !answer.report.is_sentinel() {
             let group = Info::of(&session.call(&["INFO", "group"])?);
             let mut info = answer.report.info;
             group.names().for_each(|name| info.insert(name.into(), group.get(name).into()));

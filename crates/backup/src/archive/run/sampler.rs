@@ -3,7 +3,7 @@
 use super::clock;
 use super::hub::{Complaint, Hub, lock};
 use super::source::{Post, Server, Servers, position_in};
-use archive::{Sample, Scope, Slots, Tenure};
+use archive::{Position, ReplicationId, Sample, Scope, Slots, Tenure};
 use base::slots::{SLOTS, Slot};
 use client::listing::Line;
 use client::{Failure, Info, Link, Pipeline, Refusal, Session};
@@ -44,10 +44,20 @@ fn slots_between(before: &[Line], after: &[Line], server: &Server, post: &Post) 
     Some(slots)
 }
 
+/// The end of the stream in `INFO position` or `INFO replication`. `None` if the server is a replica.
+fn position_of_primary(info: &Info) -> Option<Position> {
+    match info.get("stream_end").split_once(' ') {
+        Some((id, offset)) => Some(Position { id: ReplicationId::parse(id.as_bytes())?, offset: offset.parse().ok()? }),
+        None if info.is_primary() => position_in(info),
+        None => None,
+    }
+}
+
 /// `None` if the server is no primary, or not the expected node.
 fn ask(session: &mut Session, server: &Server, scope: Scope, post: &Post) -> Result<Option<Sample>, Failure> {
     let (asked_ms, is_cluster) = (clock::now().ms, scope == Scope::Shard);
-    let (nodes, info): (&[&str], &[&str]) = (&["CLUSTER", "NODES"], &["INFO", "replication"]);
+    let nodes: &[&str] = &["CLUSTER", "NODES"];
+    let info: &[&str] = &["INFO", if server.tells_position { "position" } else { "replication" }];
     let questions: &[&[&str]] = if is_cluster { &[nodes, info, nodes] } else { &[info] };
     let mut replies = session.pipeline(&Pipeline::of(questions))?.into_iter();
     let mut next = || replies.next().expect("each question has a reply");
@@ -55,9 +65,7 @@ fn ask(session: &mut Session, server: &Server, scope: Scope, post: &Post) -> Res
     let info = Info::of(&Refusal::check("info", next())?);
     let slots =
         if is_cluster { slots_between(&before, &listing(next())?, server, post) } else { Some(Slots::default()) };
-    let (Some(position), Some(slots), true) = (position_in(&info), slots, info.is_primary()) else {
-        return Ok(None);
-    };
+    let (Some(position), Some(slots)) = (position_of_primary(&info), slots) else { return Ok(None) };
     Ok(Some(Sample { asked_ms, answered_ms: clock::now().ms, position, slots }))
 }
 

@@ -18,8 +18,12 @@ use std::time::{Duration, Instant};
 /// The pause between two looks at the source. It grows with the number of nodes, because each lists all others.
 const PAUSE_MIN: Duration = Duration::from_millis(400);
 const PAUSE_PER_NODE: Duration = Duration::from_millis(20);
+/// A group whose servers all report an unchanged standing is still surveyed this often.
+const SURVEY_PERIOD: Duration = Duration::from_secs(60);
 /// How often replicas are told that their group has an archiver.
 const GREETING_PERIOD: Duration = Duration::from_secs(5);
+/// The field of `INFO position` that changes with a server's place in its group.
+const STANDING: &str = "standing";
 
 /// A server, and how to log in there.
 #[derive(Clone)]
@@ -31,6 +35,8 @@ pub struct Server {
     history: String,
     /// The ID of its commit quorum.
     group_id: Option<String>,
+    /// It answers `INFO position`, which is much shorter than `INFO replication`.
+    pub tells_position: bool,
     /// It has `group-shard`, so its cluster is meant to have an owner for every slot.
     pub needs_all_slots: bool,
     pub endpoint: Endpoint,
@@ -101,6 +107,8 @@ pub struct Source {
     verdict: Verdict,
     /// When its survey began, Unix milliseconds.
     surveyed_ms: i64,
+    /// When the last survey of a group began that asked for more than each server's standing.
+    fully_surveyed: Option<Instant>,
     followed: Vec<Followed>,
     shards_by_node: Arc<Mutex<BTreeMap<String, ShardId>>>,
     shards_so_far: u32,
@@ -141,7 +149,18 @@ impl Source {
     ) -> Self {
         let (given, shards_by_node) = (discovery.first.clone(), Arc::default());
         let (followed, shards_so_far) = (Vec::new(), 0);
-        Self { discovery, given, identity, topology, verdict, surveyed_ms, followed, shards_by_node, shards_so_far }
+        Self {
+            discovery,
+            given,
+            identity,
+            topology,
+            verdict,
+            surveyed_ms,
+            fully_surveyed: None,
+            followed,
+            shards_by_node,
+            shards_so_far,
+        }
     }
 
     /// Writes the group's identity into the note, and which of its primaries have no keys. One that does not answer keeps its last state.
@@ -268,8 +287,31 @@ impl Source {
         }
     }
 
+    /// Whether a survey would find what the last one has found: the same servers answer, each with the same standing.
+    fn is_unchanged(&self) -> bool {
+        let nodes: Vec<&Node> = self.topology.nodes.iter().collect();
+        // Redis, Valkey and sentinels report no standing.
+        if nodes.iter().any(|node| node.report.is_ok() && node.info().get(STANDING).is_empty()) {
+            return false;
+        }
+
+        let answers = self.discovery.call_all(&nodes, vec![vec!["INFO", "position"]]);
+        nodes.iter().zip(answers).all(|(node, answer)| match answer {
+            Ok(replies) => node.report.is_ok() && Info::of(&replies[0]).get(STANDING) == node.info().get(STANDING),
+            Err(_) => node.report.is_err(),
+        })
+    }
+
     fn refresh_group(&mut self) {
-        let (began_ms, seeds) = (clock::now().ms, self.identity.seeds(&self.topology, &self.verdict));
+        let began_ms = clock::now().ms;
+        let is_settled = !self.verdict.primaries.is_empty() && self.verdict.strangers.is_empty();
+        if is_settled && self.fully_surveyed.is_some_and(|at| at.elapsed() < SURVEY_PERIOD) && self.is_unchanged() {
+            self.surveyed_ms = began_ms;
+            return;
+        }
+
+        self.fully_surveyed = Some(Instant::now());
+        let seeds = self.identity.seeds(&self.topology, &self.verdict);
         let name = self.topology.name.clone();
         self.topology = self.discovery.revisit(&seeds, name.as_deref());
         (self.verdict, self.surveyed_ms) = (self.identity.judge_and_learn(&mut self.topology, None), began_ms);
@@ -303,6 +345,7 @@ impl Source {
             node_id: own_line(node).map(|line| line.id.clone()),
             history: node.info().history().id.to_owned(),
             group_id: group_id(node).map(str::to_owned),
+            tells_position: !node.info().get(STANDING).is_empty(),
             needs_all_slots: node.server().is_some_and(|server| server.shard.is_some()),
             endpoint: self.discovery.endpoint(&node.asked_at, node.standing),
         }

@@ -8,6 +8,7 @@ mod group;
 mod group_options;
 mod memory;
 mod persistence;
+mod position;
 mod proxy;
 mod quorum;
 mod replication;
@@ -66,6 +67,7 @@ const OF_SERVER: &[Section] = &[
     section("TLS", Listed::WithTls, server::tls),
     section("Debug", Listed::ByTitle, stats::debug),
     section("Group", Listed::ByTitle, group::group),
+    section("Position", Listed::ByTitle, position::position),
     section("Config", Listed::Never, server::config),
     section("Slowlog", Listed::Never, commands::slow),
 ];
