@@ -192,11 +192,11 @@ fn the_lines_of_shards_keep_their_meaning() {
 }
 
 #[test]
-fn only_a_group_that_was_written_with_committed_messages_gives_them_to_new_machines() {
+fn the_line_commit_messages_of_a_released_group_is_read() {
     let commits_messages = |file| GroupFile::parse(&fs::read(file).unwrap()).unwrap().commits_messages;
 
-    assert!(fixtures("messages.conf").into_iter().all(commits_messages));
-    assert!(!commits_messages(fixtures("init")[0].join("admin/group.conf")));
+    assert!(fixtures("messages.conf").into_iter().all(|file| commits_messages(file) == Some(true)));
+    assert_eq!(commits_messages(fixtures("init")[0].join("admin/group.conf")), None);
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn only_a_group_that_was_written_with_a_limit_and_a_fallback_user_gives_them_to_
 }
 
 #[test]
-fn only_a_group_that_was_written_with_a_shorter_timer_gives_it_to_new_machines() {
+fn the_timer_of_a_released_group_is_read() {
     for (name, expected) in [("timer.conf", Some(700)), ("defaults.conf", None)] {
         for file in fixtures(name) {
             assert_eq!(GroupFile::parse(&fs::read(file).unwrap()).unwrap().failover_after_ms, expected);

@@ -31,6 +31,7 @@ const ONLY_OURS: &[&str] = &[
     "quorum_state",
     "memory_ceiling",
     "maxmemory_percent",
+    "maxmemory_is_implied",
     "disk_free_bytes",
     "disk_size_bytes",
     "total_blocking_keys",

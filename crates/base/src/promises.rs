@@ -77,7 +77,7 @@ const OVERRIDES: &[Override] = &[
     },
     Override {
         option: "quorum-failover-after",
-        sound_value: "1000",
+        sound_value: "700",
         cost: Cost::Trade,
         effect: "A failed primary may not be replaced automatically.",
         applies: |value| value == "0",
@@ -116,6 +116,20 @@ const OVERRIDES: &[Override] = &[
         cost: Cost::Trade,
         effect: "A crash closes connections with unanswered writes, and a client that resends can double them.",
         applies: |value| value == "no",
+    },
+    Override {
+        option: "quorum-commit-messages",
+        sound_value: "yes",
+        cost: Cost::Trade,
+        effect: "A crash closes subscribers and publishers, and can lose messages.",
+        applies: |value| value == "no",
+    },
+    Override {
+        option: "script-time-limit",
+        sound_value: "30000",
+        cost: Cost::Trade,
+        effect: "An endless script can stop the group until an operator ends it.",
+        applies: |value| value == "0",
     },
 ];
 

@@ -6,12 +6,12 @@
 //!                   address NAME       the load balancer, if there is one
 //!                   archive DEST       the archive, if there is one
 //!                   data-dir DIR       the servers' data folder, if it is not the default
-//!                   script-time-limit MS   that option of new machines, if they get it
+//!                   script-time-limit MS   that option of new machines, instead of what `group` implies
 //!                   save-points yes|no     with no, new machines get `save ""`; yes if the line is missing
-//!                   commit-messages yes|no     with yes, new machines get `quorum-commit-messages yes`
-//!                   maxmemory N%       what the servers of one host may use together, if new machines get a limit
+//!                   commit-messages yes|no     the same for `quorum-commit-messages`
+//!                   maxmemory N%       what the servers of one host may use together; else their limit is implied
 //!                   auth-fallback-user USER    that option of new machines, if they get it
-//!                   quorum-failover-after MS   that option of new machines, if they get it
+//!                   quorum-failover-after MS   that option of new machines, instead of what `group` implies
 //!                   durability disk|memory     with memory, new machines get `appendfsync everysec`
 //!                   founded ID         the group ID, once `rekindle group found` has finished
 //!                   shard N ID HOST…   one line for each shard, if the group has shards
@@ -89,17 +89,17 @@ pub struct GroupFile {
     pub archive: Option<String>,
     /// The servers' data folder, if the operator has chosen one.
     pub data_dir: Option<String>,
-    /// The `script-time-limit` in the files of new machines, milliseconds. Groups from earlier releases have none.
+    /// The `script-time-limit` in the files of new machines, milliseconds.
     pub script_time_limit_ms: Option<u32>,
     /// Whether new machines keep the default save points. Those of groups from earlier releases do.
     pub has_save_points: bool,
-    /// Whether the files of new machines have `quorum-commit-messages yes`. Groups from earlier releases lack that.
-    pub commits_messages: bool,
-    /// The share of a host's memory that its new servers divide among them. Groups from earlier releases have no limit.
+    /// The `quorum-commit-messages` in the files of new machines.
+    pub commits_messages: Option<bool>,
+    /// The share of a host's memory that its new servers divide among them. Without it, `group` implies a limit.
     pub memory_percent: Option<u8>,
     /// The `auth-fallback-user` in the files of new machines. Groups from earlier releases have none.
     pub fallback_user: Option<String>,
-    /// The `quorum-failover-after` in the files of new machines, milliseconds. Groups from earlier releases have none.
+    /// The `quorum-failover-after` in the files of new machines, milliseconds.
     pub failover_after_ms: Option<i64>,
     /// What decides the `appendfsync` of new machines.
     pub durability: Durability,
@@ -232,7 +232,7 @@ impl GroupFile {
             data_dir: None,
             script_time_limit_ms: None,
             has_save_points: true,
-            commits_messages: false,
+            commits_messages: None,
             memory_percent: None,
             fallback_user: None,
             failover_after_ms: None,
@@ -387,7 +387,7 @@ impl GroupFile {
                 self.script_time_limit_ms = Some(limit_ms);
             }
             "save-points" => self.has_save_points = yes_or_no()?,
-            "commit-messages" => self.commits_messages = yes_or_no()?,
+            "commit-messages" => self.commits_messages = Some(yes_or_no()?),
             "maxmemory" => {
                 let percent = only()?.strip_suffix('%').and_then(|digits| digits.parse().ok());
                 let percent = percent.filter(|percent| (1..=100).contains(percent));
@@ -454,8 +454,8 @@ impl fmt::Display for GroupFile {
         if !self.has_save_points {
             writeln!(f, "save-points no")?;
         }
-        if self.commits_messages {
-            writeln!(f, "commit-messages yes")?;
+        if let Some(commits) = self.commits_messages {
+            writeln!(f, "commit-messages {}", if commits { "yes" } else { "no" })?;
         }
         if let Some(percent) = self.memory_percent {
             writeln!(f, "maxmemory {percent}%")?;

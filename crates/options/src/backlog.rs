@@ -33,7 +33,7 @@ impl Config {
     /// Adapts an implied backlog to `maxmemory`, and raises any backlog to the minimum. Call it after each change of the options.
     pub fn fit_backlog(&mut self) {
         let divisor = if self.maxmemory.percent().is_some() { PERCENTAGE_DIVISOR } else { MAXMEMORY_DIVISOR };
-        let bytes = match self.maxmemory.get() {
+        let bytes = match self.maxmemory.nominal_bytes() {
             _ if !self.is_backlog_implied => self.repl_backlog_size.get(),
             0 => IMPLIED_BYTES_MAX,
             maxmemory => (maxmemory / divisor).min(IMPLIED_BYTES_MAX),

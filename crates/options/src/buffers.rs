@@ -4,9 +4,8 @@
 //! replicas, and what a save keeps of changed data.
 
 use crate::Config;
+use crate::memory_limit::DATA_PERCENT;
 
-/// The percentage of a machine that a server's data may take if the server has that machine to itself.
-const DATA_PERCENT: u64 = 45;
 /// The server's memory divided by this is the budget of all clients.
 const BUDGET_DIVISOR: u64 = 6;
 /// The same for one request in a group. A member holds a request up to four times while it runs.
@@ -26,8 +25,8 @@ impl Config {
             return usize::MAX;
         }
 
-        let percent = self.maxmemory.percent().map_or(DATA_PERCENT, u64::from).min(DATA_PERCENT);
-        let own_bytes = machine_bytes / DATA_PERCENT * percent;
+        let percent = self.maxmemory.percent().unwrap_or(DATA_PERCENT).min(DATA_PERCENT);
+        let own_bytes = machine_bytes / u64::from(DATA_PERCENT) * u64::from(percent);
         (own_bytes / divisor).max(BYTES_MIN).next_multiple_of(1 << 20) as usize
     }
 

@@ -2,7 +2,7 @@
 
 use super::facts::Form;
 use super::values::{OptionValue, Words, one, text};
-use super::{Config, OptionSpec, backlog, find};
+use super::{Config, OptionSpec, backlog, find, memory_limit};
 use base::group_name::GroupName;
 use base::machine::{MACHINES_MAX, Machine, files};
 use base::rights::{Role, SHARD_SERVER_RULES};
@@ -210,7 +210,9 @@ impl Config {
         for (option, value) in [
             ("group-name", name.get()),
             ("quorum-voters", &voters),
-            ("quorum-failover-after", "1000"),
+            // Ruby's libraries send a write again after a pause of one second.
+            ("quorum-failover-after", "700"),
+            ("script-time-limit", "30000"),
             ("appendonly", "yes"),
             ("appendfsync", "always"),
             ("shutdown-on-sigterm", "failover"),
@@ -223,6 +225,9 @@ impl Config {
         // A start reads the append-only file, so a failed snapshot puts no write at risk.
         if self.appendonly {
             self.imply("stop-writes-on-bgsave-error", "no");
+        }
+        if !self.given.contains_key(memory_limit::OPTION) {
+            self.maxmemory.imply();
         }
         if !self.given.contains_key(backlog::OPTION) {
             self.imply_backlog();
@@ -237,8 +242,9 @@ impl Config {
         if self.shard().is_some() {
             self.imply_cluster();
         }
-        // Shards have no relay, so there this changes nothing.
+        // Shards have no relay, and pass their messages over the cluster's bus. So there these two change nothing.
         self.imply("primary-port-receipts", "yes");
+        self.imply("quorum-commit-messages", "yes");
         self.imply_addresses(is_secure);
     }
 
@@ -347,12 +353,14 @@ impl Config {
         self.group.is_set()
             && (option.is_group_state()
                 || self.follows_maxmemory(option)
+                || self.is_implied_limit(option)
                 || self.implied.get(option.name) == Some(&option.show(self)))
     }
 
     /// Whether `group` would give this option another value than its default, so that even the default needs a line.
     pub(super) fn is_implied_by_group(&self, option: &OptionSpec) -> bool {
-        self.implied.contains_key(option.name) || self.group.is_set() && option.name == backlog::OPTION
+        self.implied.contains_key(option.name)
+            || self.group.is_set() && [backlog::OPTION, memory_limit::OPTION].contains(&option.name)
     }
 }
 

@@ -1,8 +1,15 @@
 //! `maxmemory`: bytes, or a percentage of the memory that the machine or the container has.
 
 use super::facts::Form;
-use super::values::{Bytes, OptionValue, one, unit_text};
+use super::values::{Bytes, MaxMemoryPolicy, OptionValue, one, unit_text};
+use super::{Config, OptionSpec};
 use std::sync::OnceLock;
+
+pub(super) const OPTION: &str = "maxmemory";
+/// The percentage of a machine that a server's data may take if the server has that machine to itself.
+pub(super) const DATA_PERCENT: u8 = 45;
+/// An implied limit that the data exceeds leaves at most the machine's free memory, divided by this, for growth.
+const GROWTH_DIVISOR: i64 = 4;
 
 static MEASURE: OnceLock<fn() -> u64> = OnceLock::new();
 
@@ -20,6 +27,8 @@ pub struct MemoryLimit {
     percent: Option<u8>,
     /// What a percentage refers to. It is 0 until the server has said.
     ceiling_bytes: i64,
+    /// No operator has chosen the limit, so it evicts no key, and gives way to existing data.
+    is_implied: bool,
 }
 
 impl MemoryLimit {
@@ -50,16 +59,58 @@ impl MemoryLimit {
         self.apply_percent();
     }
 
+    /// Whether `group` has implied the limit.
+    pub fn is_implied(self) -> bool {
+        self.is_implied
+    }
+
+    /// Becomes the limit that `group` implies.
+    pub fn imply(&mut self) {
+        self.percent = Some(DATA_PERCENT);
+        self.is_implied = true;
+        self.apply_percent();
+    }
+
+    /// Raises an implied limit above data that has grown without it. The room for growth shrinks with the excess, so a
+    /// group that is merely full gains none by a failover.
+    pub fn make_room_for(&mut self, data_bytes: i64) {
+        if !self.is_implied {
+            return;
+        }
+
+        self.apply_percent();
+        if self.bytes > 0 && data_bytes > self.bytes {
+            let free_bytes = (self.ceiling_bytes - data_bytes).max(0);
+            self.bytes = data_bytes + (data_bytes - self.bytes).min(free_bytes / GROWTH_DIVISOR);
+        }
+    }
+
     /// Why the limit would not hold, if it is a percentage of an unknown size.
     pub fn objection(self) -> Option<&'static str> {
-        let is_void = self.percent.is_some() && self.bytes == 0;
+        let is_void = self.percent.is_some() && self.bytes == 0 && !self.is_implied;
         is_void.then_some("maxmemory is a percentage, but /proc/meminfo does not tell the machine's memory. Give bytes")
     }
 
+    /// The limit in bytes, without the room that it has made for existing data.
+    pub(super) fn nominal_bytes(self) -> i64 {
+        self.percent.map_or(self.bytes, |percent| self.ceiling_bytes / 100 * i64::from(percent))
+    }
+
     fn apply_percent(&mut self) {
-        if let Some(percent) = self.percent {
-            self.bytes = self.ceiling_bytes / 100 * i64::from(percent);
-        }
+        self.bytes = self.nominal_bytes();
+    }
+}
+
+impl Config {
+    /// The policy that applies at the limit.
+    #[inline]
+    pub fn eviction_policy(&self) -> MaxMemoryPolicy {
+        if self.maxmemory.is_implied { MaxMemoryPolicy::NoEviction } else { self.maxmemory_policy }
+    }
+
+    /// Whether this option is `maxmemory`, and `group` has implied its value.
+    pub fn is_implied_limit(&self, option: &OptionSpec) -> bool {
+        self.maxmemory.is_implied && option.name == OPTION
     }
 }
 
@@ -71,6 +122,7 @@ impl OptionValue for MemoryLimit {
             // 0% is refused, since it could mean no memory as well as no limit.
             let percent = base::num::parse_i64(digits).filter(|percent| (1..=100).contains(percent));
             self.percent = Some(percent.ok_or("a percentage must be a whole number from 1% to 100%")? as u8);
+            self.is_implied = false;
             self.set_ceiling(MEASURE.get().map_or(self.ceiling_bytes(), |measure| measure()));
             return Ok(());
         }
@@ -79,6 +131,7 @@ impl OptionValue for MemoryLimit {
         bytes.parse(words)?;
         self.bytes = bytes.get();
         self.percent = None;
+        self.is_implied = false;
         Ok(())
     }
 
@@ -114,6 +167,21 @@ mod tests {
         assert_eq!([limit.show(), limit.as_set(), limit.lines("m").concat()], ["1024", "1024", "m 1kb"]);
         limit.parse(&[b"100%"]).unwrap();
         assert_eq!(limit.get(), 2000);
+    }
+
+    #[test]
+    fn only_an_implied_limit_gives_way_to_existing_data() {
+        let mut limit = MemoryLimit::default();
+        limit.set_ceiling(1000);
+        limit.imply();
+        for (data_bytes, expected) in [(100, 450), (450, 450), (460, 470), (600, 700), (1200, 1200), (0, 450)] {
+            limit.make_room_for(data_bytes);
+            assert_eq!(limit.get(), expected, "{data_bytes}");
+        }
+
+        limit.parse(&[b"45%"]).unwrap();
+        limit.make_room_for(600);
+        assert!(limit.get() == 450 && !limit.is_implied());
     }
 
     #[test]

@@ -25,8 +25,8 @@ sentinel:
   resources:
     requests: {cpu: 20m, memory: 32Mi}
 
-# How long the primary may be silent before it is replaced. The default is 1500 in the layout quorum, and otherwise 3000.
-# failoverAfterMs: 1500
+# How long the primary may be silent before it is replaced. The default is 700 in the layout quorum, and otherwise 3000.
+# failoverAfterMs: 700
 # With everysec, a power cut on most nodes stops a quorum until an operator steps in.
 appendfsync: always
 # More lines of redis.conf. The options that the chart relies on are refused.

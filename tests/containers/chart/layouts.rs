@@ -99,12 +99,12 @@ fn a_release_from_before_sharing_stays_without_it_also_on_a_new_volume() {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
-fn the_option_group_changes_neither_the_timers_nor_who_answers_reads() {
+fn the_chart_has_the_failover_timer_of_a_group_and_its_own_other_values() {
     let Some(pods) = Pods::install("layout=quorum") else { return };
     pods.wait_until_ready();
     // But for the first, these are the values of the chart of d87494bd.
     for (option, value) in [
-        ("quorum-failover-after", "1500"),
+        ("quorum-failover-after", "700"),
         ("primary-port-timeout", "13000"),
         ("shutdown-timeout", "20"),
         ("primary-port-reads", "primary"),

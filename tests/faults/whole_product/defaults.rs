@@ -95,3 +95,71 @@ fn with_durability_in_memory_a_group_without_power_waits_for_its_operator() {
     site.run(&["group", "recover", &ip(0).to_string(), "--yes"]).unwrap();
     assert_eq!(site.admin(site.settle()).call(&["GET", "early"]), bulk("yes"));
 }
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn an_implied_limit_holds_the_data_of_a_group_that_had_no_limit_and_evicts_nothing() {
+    let Some(site) = Site::init().and_then(|site| site.in_containers(2 * CONTAINER_BYTES)) else { return };
+    let write_limit = |site: &Site, line: &str| {
+        for host in 0..3 {
+            let file = site.file_of(host);
+            let text = std::fs::read_to_string(&file).unwrap();
+            let others: Vec<&str> = text.lines().filter(|line| !line.starts_with("maxmemory")).collect();
+            std::fs::write(&file, format!("{}\nmaxmemory-policy allkeys-lru\n{line}\n", others.join("\n"))).unwrap();
+        }
+    };
+    write_limit(&site, "maxmemory 0");
+    let site = site.start();
+
+    // With the backlog of 64 MB, that is about 55 % of a container.
+    let value = "v".repeat(1 << 20);
+    let set = |admin: &mut Client, number: i64| admin.text(&["SET", &format!("key:{number}"), &value]);
+    let mut admin = site.admin(site.settle());
+    let mut keys = 0;
+    while client::Info::of(&admin.call(&["INFO", "memory"])).count("used_memory") < 2 * CONTAINER_BYTES / 100 * 55 {
+        assert_eq!(set(&mut admin, keys), "OK");
+        keys += 1;
+    }
+
+    write_limit(&site, "");
+    for host in site.machines() {
+        site.switch_off(host);
+    }
+    for host in site.machines() {
+        site.switch_on(host);
+    }
+
+    let mut admin = site.admin(site.settle());
+    let loaded_keys = keys;
+    while set(&mut admin, keys) == "OK" {
+        keys += 1;
+    }
+    assert!(keys > loaded_keys && set(&mut admin, keys).starts_with("OOM "));
+    assert_eq!(admin.call(&["DBSIZE"]), Value::Int(keys));
+    assert!(site.containers.iter().all(|container| container.kills() == 0));
+}
+
+#[test]
+fn an_idle_primary_sends_its_archiver_short_answers() {
+    /// The archiver asks 6.5 times a second, so this makes 150 MB a day.
+    const ANSWER_BYTES_MAX: u64 = 260;
+
+    let Some(site) = Site::found_patient() else { return };
+    let mut admin = site.admin(site.settle());
+    let mut traffic = || {
+        let list = admin.text(&["CLIENT", "LIST", "TYPE", "normal"]);
+        let sum = |name: &str| -> u64 {
+            let fields = list.lines().filter(|line| line.contains(" user=archiver ")).flat_map(str::split_whitespace);
+            fields.filter_map(|field| field.strip_prefix(name)?.parse::<u64>().ok()).sum()
+        };
+        [sum("tot-cmds="), sum("tot-net-out=")]
+    };
+
+    // The archiver surveys the group in full while it starts, so the first stretches may be longer.
+    wait_for("a stretch of short answers", || {
+        let before = traffic();
+        let after = wait_for("20 questions", || Some(traffic()).filter(|now| now[0].abs_diff(before[0]) >= 20));
+        let answers = after[0].checked_sub(before[0])?;
+        (after[1].checked_sub(before[1])? <= answers * ANSWER_BYTES_MAX).then_some(())
+    });
+}

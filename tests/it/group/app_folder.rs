@@ -150,20 +150,6 @@ fn a_conversion_is_refused_while_a_proxy_is_connected_unless_its_flag_says_other
 }
 
 #[test]
-fn only_a_new_group_without_shards_commits_its_messages() {
-    for (flags, is_committed) in [("--no-tls", true), ("--no-tls --shards 2", false)] {
-        let shop = Shards::new();
-        shop.init(3, flags).expect(0, &[]);
-
-        let folders = fs::read_dir(shop.folder.path().join("shop")).unwrap().map(|entry| entry.unwrap().path());
-        let files = folders.flat_map(|folder| fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()));
-        let has_option = |text: &String| text.lines().any(|line| line == "quorum-commit-messages yes");
-        let count = files.filter_map(|file| fs::read_to_string(file).ok()).filter(has_option).count();
-        assert_eq!(count, if is_committed { 3 } else { 0 }, "{flags}");
-    }
-}
-
-#[test]
 fn the_new_shard_of_a_converted_group_has_the_settings_of_the_first() {
     let mut shop = Shards::founded(3, "--no-tls");
     shop.run("group convert --yes").expect(0, &[]);

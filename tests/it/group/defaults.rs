@@ -1,4 +1,4 @@
-//! What only a new group has: a limit on its memory, logins without a user, and a choice of durability.
+//! The defaults of a group: a limit on its memory, logins without a user, and a choice of durability.
 
 use crate::support::client::{text, texts, words};
 use crate::support::groups::shop::Shop;
@@ -82,9 +82,6 @@ fn an_operators_limit_wins_over_the_percentage_and_a_later_machine_gets_the_defa
     expect_limits(&shop, &[new], |ceiling| ceiling / 100 * 11);
     let options = texts(&shop.admin(new).call(&["CONFIG", "GET", "appendfsync"]));
     assert_eq!(options, ["appendfsync", "everysec"]);
-
-    // The harness overrides the timer, so only the file shows it.
-    assert!(fs::read_to_string(shop.file(new, "rekindle.conf")).unwrap().contains("\nquorum-failover-after 700\n"));
 }
 
 /// The user that these words log in as, or the error's code.
@@ -222,4 +219,32 @@ fn an_application_may_add_keyspace_events_and_has_no_other_part_of_config() {
     }
     admin.ok(&["CONFIG", "SET", OPTION, ""]);
     assert_eq!(classes(&mut app), "");
+}
+
+#[test]
+fn a_group_without_these_lines_in_its_files_gets_the_safe_defaults() {
+    let mut shop = Shop::init(3, &["--no-tls"]);
+    for machine in 0..3 {
+        let file = shop.file(machine, "rekindle.conf");
+        let text = fs::read_to_string(&file).unwrap();
+        assert!(!text.contains("script-time-limit") && !text.contains("quorum-commit-messages"));
+        fs::write(&file, text.replace("maxmemory 15%\n", "")).unwrap();
+    }
+    shop.found();
+
+    let mut admin = shop.admin(shop.primary());
+    for (option, value) in [("script-time-limit", "30000"), ("quorum-commit-messages", "yes")] {
+        assert_eq!(texts(&admin.call(&["CONFIG", "GET", option])), [option, value]);
+    }
+    expect_limits(&shop, &[0, 1, 2], |ceiling| ceiling / 100 * 45);
+    shop.run_until(&["group"], 0, &["shop is healthy"]);
+
+    // The same percentage becomes an operator's choice, and `SHARED RESET` makes it implied again.
+    let needs_limit = ["memory-limit-needed", "config set maxmemory SIZE"];
+    admin.ok(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    shop.run_until(&["group"], 1, &needs_limit);
+    admin.ok(&["CONFIG", "SET", "maxmemory", "45%"]);
+    shop.run_until(&["group"], 0, &["shop is healthy"]);
+    admin.call(&["SHARED", "RESET", "maxmemory"]);
+    shop.run_until(&["group"], 1, &needs_limit);
 }

@@ -92,16 +92,7 @@ fn each_folder_has_only_the_secrets_that_its_machine_needs() {
     let file = desk.read("shop/db2.group.test/rekindle.conf");
     let lines: Vec<&str> = file.lines().filter(|line| !line.starts_with('#')).collect();
     let group = "group shop db1.group.test db2.group.test db3.group.test";
-    let options = [
-        "group-secrets .",
-        "script-time-limit 30000",
-        "quorum-commit-messages yes",
-        "maxmemory 45%",
-        "auth-fallback-user app",
-        "quorum-failover-after 700",
-        "save \"\"",
-        "dir /var/lib/rekindle",
-    ];
+    let options = ["group-secrets .", "maxmemory 45%", "auth-fallback-user app", "save \"\"", "dir /var/lib/rekindle"];
     assert_eq!(lines, [&[group, "group-machine db2.group.test"][..], &options].concat());
     // This is the longest file that init writes.
     assert!(fs::read_to_string(Shop::init(3, &["--no-tls"]).file(0, "rekindle.conf")).unwrap().lines().count() <= 13);

@@ -259,32 +259,3 @@ fn outside_a_commit_quorum_only_a_script_that_has_not_written_is_ended() {
     assert_eq!(server.text(&["EVAL", slow, "0"]), "ended");
     server.expect_log("It has written, so it runs on");
 }
-
-#[test]
-#[ignore = "runs in .ci/nightly"]
-fn an_added_machine_gets_the_limit_only_in_a_group_that_began_with_it() {
-    const LINE: &str = "script-time-limit 30000\n";
-
-    for is_new in [true, false] {
-        let mut shop = Shop::init(3, &[]);
-        if !is_new {
-            let files = (0..3).map(|machine| shop.file(machine, "rekindle.conf"));
-            for file in files.chain([shop.admin_file("group.conf")]) {
-                fs::write(&file, fs::read_to_string(&file).unwrap().replace(LINE, "")).unwrap();
-            }
-        }
-        shop.found();
-
-        let (added, host) = shop.reserve();
-        let adding = shop.spawn(&["group", "add", &host]);
-        adding.wait_for("Prepared");
-        shop.start(&[added]);
-        adding.finish().expect(0, &[]);
-        fs::remove_file(shop.file(0, "rekindle.conf")).unwrap();
-        shop.run(&["init", "--renew"]).expect(0, &[]);
-
-        for machine in 0..=added {
-            assert_eq!(fs::read_to_string(shop.file(machine, "rekindle.conf")).unwrap().contains(LINE), is_new);
-        }
-    }
-}

@@ -3,7 +3,7 @@
 use super::Severity::Warning;
 use super::{Cure, Findings, Release};
 use crate::group::neighbours;
-use crate::server::{Room, SAFE_MEMORY_PERCENT, Server};
+use crate::server::{Misfit, Room, SAFE_MEMORY_PERCENT, Server};
 use crate::tool::size;
 use crate::topology::{Seen, Topology};
 
@@ -28,11 +28,31 @@ pub(super) fn examine(topology: &Topology, seen: Seen, found: &mut Findings) {
         shared_machine(seen, &servers, found);
     }
     small_machine(topology, seen, found);
+    implied_limit(seen, found);
 }
 
 /// The command that gives all servers of a group this `maxmemory`.
 fn set_limit(value: &str) -> Cure {
     Cure::OnPrimary(format!("config set maxmemory {value}"))
+}
+
+fn implied_limit(seen: Seen, found: &mut Findings) {
+    let memory = &seen.server.memory;
+    let limit = size(memory.limit.unwrap_or(0));
+    let reason = match memory.misfit {
+        None => return,
+        Some(Misfit::Raised) => format!(
+            "No maxmemory is set, and the data exceeds {SAFE_MEMORY_PERCENT} % of the memory. The server refuses writes at {limit} for now."
+        ),
+        Some(Misfit::Evicts) => {
+            format!(
+                "No maxmemory is set, so the server refuses writes at {limit}, and does not apply its maxmemory-policy."
+            )
+        }
+    };
+    let cure =
+        Cure::from("Choose a limit with ").then(set_limit("SIZE")).then(". SIZE may be a percentage, or 0 for none.");
+    found.add(Warning, "memory-limit-needed", &[seen.at], &reason, cure).summarize("The group needs a memory limit");
 }
 
 /// A replica takes all that its primary accepts, whatever its own limit.
@@ -54,7 +74,7 @@ fn small_machine(topology: &Topology, seen: Seen, found: &mut Findings) {
     found.add(Warning, "memory-too-small", &[seen.at], &reason, cure).summarize("A machine has too little memory");
 }
 
-/// No tool lowers a limit, so a machine that gains a shard has promised its memory twice.
+/// A machine that has gained a server may have promised its memory twice.
 fn shared_machine(seen: Seen, servers: &[Seen], found: &mut Findings) {
     let machine_bytes = seen.server.memory.machine_bytes;
     let limits = servers.iter().map(|other| other.server.memory.limit.unwrap_or(0));

@@ -19,7 +19,9 @@ pub use quorum::{
     Ailment, Denial, Lead, ListedVoter, Miss, Quorum, QuorumState, ReportedDoubt, Sites, StandbySite, ZoneLoss,
 };
 pub use replication::{FullSync, LinkState, Replica, Replication};
-pub use resources::{ArchiveLag, Certificates, Disk, Eviction, Expiry, KeptCopies, Memory, Room, SAFE_MEMORY_PERCENT};
+pub use resources::{
+    ArchiveLag, Certificates, Disk, Eviction, Expiry, KeptCopies, Memory, Misfit, Room, SAFE_MEMORY_PERCENT,
+};
 pub use settings::{Change, Setting, Settings};
 pub use sharing::{SHARING_OPTIONS, Sharing};
 pub use sighting::{Holding, Sighting};

@@ -73,6 +73,8 @@ pub struct Memory {
     pub limit: Option<u64>,
     /// Whether `maxmemory` is a percentage of [`Memory::ceiling_bytes`].
     pub is_limit_relative: bool,
+    /// Why the limit that `group` has implied does not suit the server, if it has such a limit and that does not.
+    pub misfit: Option<Misfit>,
     /// Which keys the server can evict.
     pub eviction: Eviction,
     /// The resident memory of the process.
@@ -81,6 +83,15 @@ pub struct Memory {
     pub ceiling_bytes: u64,
     /// The machine's memory, which all its containers share. 0 if unknown.
     pub machine_bytes: u64,
+}
+
+/// Why a server needs a `maxmemory` that its operator has chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Misfit {
+    /// The server has raised its implied limit, because its data was larger.
+    Raised,
+    /// The server has a policy that evicts, which an implied limit never does.
+    Evicts,
 }
 
 /// Which keys a server can evict at its `maxmemory`.
@@ -173,7 +184,18 @@ const SAME_SIZE_PERCENT: u64 = 90;
 impl Memory {
     pub(super) fn of(info: &Info) -> Self {
         let (used_bytes, policy) = (info.count("used_memory"), info.get("maxmemory_policy"));
-        let eviction = if policy.starts_with("allkeys") {
+        let is_implied = info.is_on("maxmemory_is_implied");
+        let misfit = if !is_implied {
+            None
+        } else if info.count("maxmemory") > info.count("memory_ceiling") / 100 * (SAFE_MEMORY_PERCENT + 1) {
+            Some(Misfit::Raised)
+        } else {
+            (policy != "noeviction").then_some(Misfit::Evicts)
+        };
+
+        let eviction = if is_implied {
+            Eviction::Nothing
+        } else if policy.starts_with("allkeys") {
             Eviction::AllKeys
         } else if policy.starts_with("volatile") && info.sum_of_databases("expires") > 0 {
             Eviction::Expiring
@@ -185,6 +207,7 @@ impl Memory {
             counted_bytes: used_bytes.saturating_sub(info.count("mem_not_counted_for_evict")),
             limit: info.get("maxmemory").parse().ok(),
             is_limit_relative: info.count("maxmemory_percent") > 0,
+            misfit,
             eviction,
             dataset_bytes: info.count("used_memory_dataset"),
             resident_bytes: info.count("used_memory_rss"),

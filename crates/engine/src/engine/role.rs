@@ -50,7 +50,13 @@ impl Engine {
         self.core.conditions.replace(Conditions::OF_STATUS, status.conditions);
         self.core.freeze_while_paused();
         let begins_handover = status.hands_over && !self.core.status.hands_over;
+        let has_loaded =
+            self.core.status.conditions.any(Conditions::LOADING) && !status.conditions.any(Conditions::LOADING);
+        let begins_to_lead = status.leads_quorum && !self.core.status.leads_quorum;
         self.core.status = status;
+        if has_loaded || begins_to_lead {
+            self.core.fit_implied_limit();
+        }
         footprints::choose_recording(&mut self.core.store, &self.core.status, &self.core.config);
         if begins_handover {
             self.core.store.propagation.append_deferred_messages();

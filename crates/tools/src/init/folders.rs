@@ -142,7 +142,7 @@ pub(super) fn of_new_group(
         data_dir: None,
         script_time_limit_ms: None,
         has_save_points: true,
-        commits_messages: false,
+        commits_messages: None,
         memory_percent: None,
         fallback_user: None,
         failover_after_ms: None,

@@ -192,9 +192,8 @@ impl Kit {
         if let Some(limit_ms) = group.script_time_limit_ms {
             text += &format!("script-time-limit {limit_ms}\n");
         }
-        // Shards ignore the option. A converted group keeps it, so that its servers agree, and for `convert --undo`.
-        if group.commits_messages {
-            text += "quorum-commit-messages yes\n";
+        if let Some(commits) = group.commits_messages {
+            text += &format!("quorum-commit-messages {}\n", if commits { "yes" } else { "no" });
         }
         if let Some(percent) = group.memory_percent {
             text += &format!("maxmemory {}%\n", (usize::from(percent) / servers_beside(group, machine)).max(1));

@@ -62,10 +62,6 @@ use zones::Zones;
 /// How long a machine's certificate is valid by default.
 const DAYS: u32 = 365;
 const DAYS_MAX: u32 = 36_500;
-/// The `script-time-limit` of a new group.
-const SCRIPT_TIME_LIMIT_MS: u32 = 30_000;
-/// The `quorum-failover-after` of a new group. Ruby's libraries send a write again after a pause of one second.
-const FAILOVER_AFTER_MS: i64 = 700;
 
 /// Writes all that a group of servers needs for production: configuration, certificates and passwords.
 #[derive(clap::Parser, Debug)]
@@ -215,15 +211,12 @@ fn describe(options: &Options) -> Result<(GroupFile, Zones), Error> {
         address,
         archive: options.archive.as_deref().map(|dest| checked_archive(dest, is_local)).transpose()?,
         data_dir: options.data_dir.as_deref().map(|dir| checked_path("--data-dir", dir, is_local)).transpose()?,
-        script_time_limit_ms: Some(SCRIPT_TIME_LIMIT_MS),
         // A start reads only the append-only file, and each snapshot would write all the data again.
         has_save_points: false,
-        // Shards have no proxy, and pass their messages over the cluster's bus.
-        commits_messages: lines.is_empty(),
+        // A written limit applies the group's policy of eviction, which an implied one never does.
         memory_percent: Some(client::server::SAFE_MEMORY_PERCENT as u8),
         // Many programs can send no user.
         fallback_user: Some(base::rights::Role::App.user().into()),
-        failover_after_ms: Some(FAILOVER_AFTER_MS),
         durability: options.durability,
         shards: lines,
         ..GroupFile::new(name, machines)
@@ -445,13 +438,13 @@ mod tests {
             ("shop a b c", "group shop a b c\ntls yes\n"),
             (
                 "shop a b c d e --no-tls --address LB:7000 --durability memory",
-                "group shop a b c d e\ntls no\nscript-time-limit 30000\nsave-points no\ncommit-messages yes\nmaxmemory 45%\n\
-                 quorum-failover-after 700\ndurability memory\nauth-fallback-user app\naddress lb:7000\n",
+                "group shop a b c d e\ntls no\nsave-points no\nmaxmemory 45%\n\
+                 durability memory\nauth-fallback-user app\naddress lb:7000\n",
             ),
             (
                 "shop a a:6382 b --archive s3://x/y --data-dir /d",
-                "group shop a a:6382 b\ntls yes\nscript-time-limit 30000\nsave-points no\ncommit-messages yes\nmaxmemory 45%\n\
-                 quorum-failover-after 700\nauth-fallback-user app\narchive s3://x/y\ndata-dir /d\n",
+                "group shop a a:6382 b\ntls yes\nsave-points no\nmaxmemory 45%\n\
+                 auth-fallback-user app\narchive s3://x/y\ndata-dir /d\n",
             ),
             ("_shop a b c", "BadName"),
             ("shop a b c,d", "BadHost"),

@@ -43,7 +43,7 @@ data:
     {{- if eq .Values.layout "sentinel" }}
     sentinel-hint {{ .Values.sentinel.primaryName }}{{ range until (int .Values.replicas) }} {{ $name }}-{{ . }}.{{ include "rekindle.domain" $ }}:26379{{ end }}
     {{- else }}
-    quorum-failover-after {{ .Values.failoverAfterMs | default (ternary 1500 3000 (eq .Values.layout "quorum")) }}
+    quorum-failover-after {{ .Values.failoverAfterMs | default (ternary 700 3000 (eq .Values.layout "quorum")) }}
     {{- end }}
     {{- end }}
     {{- if and (eq .Values.layout "quorum") (.Values.archive).enabled }}

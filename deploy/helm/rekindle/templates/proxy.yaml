@@ -13,7 +13,7 @@ data:
   proxy.conf: |
     group {{ include "rekindle.group" . }}{{ range until (int .Values.replicas) }} {{ $name }}-{{ . }}.{{ include "rekindle.domain" $ }}{{ end }}
     group-tls {{ if $tls.existingSecret }}yes{{ else }}no{{ end }}
-    primary-port-timeout {{ add (.Values.failoverAfterMs | default 1500) 10000 }}
+    primary-port-timeout {{ add (.Values.failoverAfterMs | default 700) 10000 }}
   {{- /* A patch for a Deployment or a StatefulSet. Such a sidecar starts before the application, and stops after it. */}}
   sidecar.yaml: |
     spec:

@@ -161,7 +161,7 @@ impl Cluster {
     pub(super) fn shortage_for_write(&mut self, core: &mut Core, bytes: usize) -> Option<Error> {
         let limit = core.config.maxmemory.get() as usize;
         // Without eviction the write gets the usual error.
-        if limit == 0 || core.config.maxmemory_policy == NoEviction {
+        if limit == 0 || core.config.eviction_policy() == NoEviction {
             return None;
         }
         if must_not_evict(core) {
@@ -208,7 +208,7 @@ impl Cluster {
 
     /// It is measured once, and again after a change of the settings.
     fn own_data(&mut self, core: &mut Core) -> OwnData {
-        let settings = (core.config.maxmemory.get() as usize, core.config.maxmemory_policy);
+        let settings = (core.config.maxmemory.get() as usize, core.config.eviction_policy());
         if let Some(own) = self.moves.room.own.filter(|own| own.settings == settings) {
             return own;
         }
@@ -216,7 +216,7 @@ impl Cluster {
         let bytes = core.memory_to_come().saturating_sub(core.memory.overhead_bytes() + imported);
         let keyspace = &core.store.keyspace;
         let rng = &mut core.rng;
-        let evictable_bytes = match core.config.maxmemory_policy {
+        let evictable_bytes = match core.config.eviction_policy() {
             NoEviction => 0,
             AllKeysLru | AllKeysLfu | AllKeysLrm | AllKeysRandom => bytes,
             VolatileLru | VolatileLfu | VolatileLrm | VolatileRandom | VolatileTtl => {
@@ -235,7 +235,7 @@ impl Cluster {
 
 /// Whether the policy could evict for an import, and this server's group allows no such loss.
 fn must_not_evict(core: &Core) -> bool {
-    core.config.shard().is_some() && core.config.maxmemory.get() > 0 && core.config.maxmemory_policy != NoEviction
+    core.config.shard().is_some() && core.config.maxmemory.get() > 0 && core.config.eviction_policy() != NoEviction
 }
 
 /// The error if so many more bytes would fill more than this share of `maxmemory`.

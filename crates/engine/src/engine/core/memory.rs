@@ -79,6 +79,20 @@ impl Core {
         }
     }
 
+    /// The server begins to serve data that it has loaded, or has got as a replica. An implied `maxmemory` must hold that data.
+    pub(crate) fn fit_implied_limit(&mut self) {
+        if !self.config.maxmemory.is_implied() {
+            return;
+        }
+
+        self.store.meter.refresh();
+        // The backlog counts for the limit, and may still be empty.
+        let data_bytes = self.counted_memory().saturating_sub(self.memory.backlog_bytes) as i64;
+        let backlog_bytes = self.config.repl_backlog_size.get();
+        self.config.maxmemory.make_room_for(data_bytes + backlog_bytes);
+        self.apply_options();
+    }
+
     /// Whether the server may remove keys and hash fields unasked, by eviction or active expiry. Both are writes.
     pub fn may_remove_keys(&self) -> bool {
         !self.pause.holds_writes(self.clock.steady_ms)
@@ -97,7 +111,7 @@ impl Core {
         let limit = self.config.maxmemory.get() as usize;
         let is_exempt = self.store.is_replica && self.config.replica_ignore_maxmemory;
         let mut databases = self.store.keyspace.iter();
-        let can_evict = match self.config.maxmemory_policy {
+        let can_evict = match self.config.eviction_policy() {
             NoEviction => false,
             VolatileLru | VolatileLfu | VolatileLrm | VolatileRandom | VolatileTtl => {
                 databases.any(|db| db.expires_len() > 0)
@@ -129,7 +143,7 @@ impl Core {
             self.clients.note_buffers(self.clients.current);
             self.measure_buffers(false);
         }
-        let policy = self.config.maxmemory_policy;
+        let policy = self.config.eviction_policy();
         let started_ns = self.clock.now_ns();
         // Telling clients and replicas of evicted keys takes memory too; that must not make more keys go.
         let (mut evicted, mut told) = (0, 0);

@@ -29,6 +29,8 @@ pub(super) enum OwnValue {
     Fixed(String),
     /// The backlog that `group` implies, which follows `maxmemory`.
     ImpliedBacklog,
+    /// The `maxmemory` that `group` implies.
+    ImpliedLimit,
     /// A default that adapts to the data.
     Adaptive,
 }
@@ -37,6 +39,8 @@ impl OwnValue {
     fn of(config: &Config, option: &OptionSpec) -> Self {
         if config.follows_maxmemory(option) {
             Self::ImpliedBacklog
+        } else if config.is_implied_limit(option) {
+            Self::ImpliedLimit
         } else if config.adapts(option) {
             Self::Adaptive
         } else {
@@ -48,6 +52,7 @@ impl OwnValue {
         match self {
             Self::Fixed(value) => set(config, option, value.as_bytes())?,
             Self::ImpliedBacklog => config.imply_backlog(),
+            Self::ImpliedLimit => config.maxmemory.imply(),
             Self::Adaptive => config.let_adapt(option),
         }
         Ok(())
@@ -256,6 +261,9 @@ impl Sharing {
     fn restore_option(&mut self, core: &mut Core, option: &'static OptionSpec) -> std::result::Result<(), String> {
         let Some(own) = self.own_values.remove(option.name) else { return Ok(()) };
         own.restore(&mut core.config, option)?;
+        if matches!(own, OwnValue::ImpliedLimit) {
+            core.fit_implied_limit();
+        }
         let own = option.as_set(&core.config);
         core.defer(Action::Notice(format!(
             "{} is no longer shared, and is this server's own {own:?} again",

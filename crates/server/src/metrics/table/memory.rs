@@ -111,6 +111,7 @@ pub(super) fn memory(source: Source, out: &mut Snapshot) {
         "memory_ceiling" => process.container_limit.map_or(total, |limit| limit.min(total)),
             Gauge "rekindle_memory_ceiling_bytes": "Memory of the machine, or the limit of the container if that is lower.";
         "maxmemory_percent" => u64::from(e.config().maxmemory.percent().unwrap_or(0));
+        "maxmemory_is_implied" => e.config().maxmemory.is_implied();
     );
 }
 
