@@ -153,7 +153,8 @@ fn a_conversion_is_refused_while_a_proxy_is_connected_unless_its_flag_says_other
 fn the_new_shard_of_a_converted_group_has_the_settings_of_the_first() {
     let mut shop = Shards::founded(3, "--no-tls");
     shop.run("group convert --yes").expect(0, &[]);
-    shop.run("group add-shard db1 db2 db3").expect(0, &[]);
+    // Six servers now share the 45 % of one host.
+    shop.run("group add-shard db1 db2 db3").expect(0, &["All servers now have maxmemory 7%"]);
 
     let report = shop.run("group").printed;
     assert!(report.contains("shop is healthy") && !report.contains("settings-differ"), "{report}");

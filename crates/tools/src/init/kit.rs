@@ -273,7 +273,7 @@ impl Kit {
 }
 
 /// How many servers of the group share the memory of this machine's host, its own included.
-fn servers_beside(group: &GroupFile, machine: &Machine) -> usize {
+pub(crate) fn servers_beside(group: &GroupFile, machine: &Machine) -> usize {
     let is_beside = |server: &&Machine| {
         server.host() == machine.host() || machines::is_loopback(server) && machines::is_loopback(machine)
     };

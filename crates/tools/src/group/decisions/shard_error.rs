@@ -68,6 +68,12 @@ pub enum ShardError {
     NotThree(usize),
     #[error("a group can have at most {SHARDS_MAX} shards")]
     TooMany,
+    /// Each server could have only this percentage of its machine's memory.
+    #[error(
+        "with a further server on these machines, each could use only {0} % of the memory, which is too little for its \
+         share of the data. Nothing was changed.\nOnly new machines add memory."
+    )]
+    Overbooked(u64),
     /// Another command has begun to add or remove this shard.
     #[error("{}", unfinished(.0, *.1))]
     Unfinished(ShardLine, ShardIntent),

@@ -97,6 +97,17 @@ pub fn prepare(shards: &Deployment, shard: &Picture, file: &GroupFile, zones: &Z
     newcomers.prepare(&shards.admin, file, shard)
 }
 
+/// Says that the servers need this lower `maxmemory`, and whether they have it now.
+pub fn report_limit(percent: u64, is_set: bool) {
+    if is_set {
+        say(format_args!("All servers now have maxmemory {percent}%, since more of them share a machine."));
+    } else {
+        warn(format_args!(
+            "a machine's memory is overbooked, and one shard has too much data for maxmemory {percent}%. Delete keys, or add memory"
+        ));
+    }
+}
+
 /// Reports a task that is done. `before` and `after` have the running shards, and `notes` are from the admin folder.
 pub fn report_end(task: &Task, line: &ShardLine, before: &GroupFile, after: &GroupFile, notes: Vec<String>) {
     let number = line.number();

@@ -3,6 +3,7 @@
 use super::api::{Action, NextLook, Subject, Task, Timing};
 use super::dialogue::{self, JobBar};
 use super::file_change::FileChange;
+use super::memory;
 use super::state_machine::{Beginning, Resharding};
 use crate::group::decisions::decision::Replies;
 use crate::group::decisions::error::Error;
@@ -51,6 +52,7 @@ pub fn run(
             Action::Continue => {}
             Action::Confirm => {
                 let line = line_of(&command);
+                memory::check_room(topology, command.file(), line)?;
                 dialogue::confirm_addition(topology, command.file(), line.number(), choices.is_confirmed)?;
 
                 let quorum = ListedQuorum::of_shard(&shards.file.name, line);
@@ -75,6 +77,14 @@ pub fn run(
             }
             Action::HideJobs => bar.hide(),
             Action::Finish(change) => {
+                if let Task::Add(_) = task
+                    && let Some(percent) = memory::lower_percent(look.topology(), command.file(), line_of(&command))
+                {
+                    let lower =
+                        |look: &Picture<'static>, replies: &Replies| memory::lower_limit(look, replies, percent);
+                    dialogue::report_limit(percent, remote.wait("Repeat the command.", lower)?);
+                }
+
                 let (recorded, notes) = record(shards, &change, look.topology())?;
                 let running = without_begun_shards(recorded, look.topology());
                 dialogue::report_end(task, line_of(&command), &shards.file, &running, notes);

@@ -6,6 +6,7 @@
 //! | `state_machine.rs` | `Resharding`: the choice of the shard, the checks, and the order of all steps |
 //! | `addition_steps.rs`, `removal_steps.rs` | the steps that add a shard, and those that remove one |
 //! | `mover.rs`, `intent.rs`, `reached.rs` | what both share: moving slots, the shard's intent, a step's results |
+//! | `memory.rs` | the lower `maxmemory` of machines that gain a server |
 //! | `file_change.rs` | the changes of the admin folder's file |
 //! | `driver.rs`, `dialogue.rs` | the I/O: looks, orders and files; what the operator is told and asked |
 //! | `add_shard.rs`, `remove_shard.rs` | the options of the two subcommands |
@@ -17,6 +18,7 @@ mod dialogue;
 mod driver;
 mod file_change;
 mod intent;
+mod memory;
 mod mover;
 mod reached;
 pub mod removal_steps;
