@@ -93,7 +93,7 @@ pub struct Limits {
     /// Entries of io_uring's completion queue, a power of two; more completions than that wait inside the kernel.
     pub completions: u32,
     /// Whether io_uring keeps a receive armed over many completions (kernel 6.1 or newer) instead of arming one after each.
-    /// That costs about a tenth less processor time per small request, and up to 32 slots per connection and poll.
+    /// That costs about a tenth less processor time per small request, but one connection can then fill all slots in one poll.
     pub multishot: bool,
 }
 
@@ -483,6 +483,15 @@ impl Net {
         }
         match &mut self.backend {
             Backend::Uring(b) => b.want_completions(),
+            Backend::Epoll(_) => {}
+        }
+    }
+
+    /// While `is_sparing`, a poll fills only a few slots. Otherwise io_uring can read many megabytes of a fast sender before its
+    /// connection can be paused. With epoll, one connection never gets that much.
+    pub fn receive_sparingly(&mut self, is_sparing: bool) {
+        match &mut self.backend {
+            Backend::Uring(b) => b.receive_sparingly(is_sparing),
             Backend::Epoll(_) => {}
         }
     }

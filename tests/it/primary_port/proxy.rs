@@ -4,6 +4,7 @@ use super::failovers::hand_over;
 use super::receipts::RECEIPTS;
 use super::{Node, assert_cut, runs_on};
 use crate::support::client::{encoded, text, texts};
+use crate::support::container::Container;
 use crate::support::groups::nodes;
 use crate::support::groups::replicas::start_following;
 use crate::support::groups::voters::Voters;
@@ -524,7 +525,7 @@ fn after_sigterm_a_worker_can_put_its_job_back_and_the_proxy_ends_with_its_last_
     let (mut proxy, mut worker) = lingering(&group);
 
     // The worker finishes its wait first, which takes longer than a drain would leave it.
-    assert_eq!(worker.call(&["BRPOP", "jobs", "1.5"]), Value::NullArray);
+    assert_eq!(worker.call(&["BRPOP", "jobs", "1.5"]), Value::Null);
     assert_eq!(proxy.session().call(&["LPUSH", "jobs", "first"]), Value::Int(1));
     assert_eq!(worker.call(&["LPUSH", "jobs", "second"]), Value::Int(2));
 
@@ -593,6 +594,59 @@ fn a_client_that_never_reads_or_never_logs_in_costs_bounded_memory() {
     // Most of this is for io_uring, which reads some megabytes of a fast sender in one round.
     let growth = peak_bytes(proxy.pid()) - before;
     assert!(growth < 64 << 20, "{growth} bytes");
+}
+
+/// A proxy in a container of 128 MB, and that container.
+fn confined(group: &Voters) -> Option<(Proxy, Container)> {
+    let container = Container::new(128 << 20)?;
+    let mut proxy = Proxy::before(group, &[]);
+    let [.., processes] = container.launcher();
+    proxy.restart_under(&format!("echo $$ >{processes}"));
+    wait_until(PATIENCE, || proxy.is_ready());
+    Some((proxy, container))
+}
+
+#[test]
+fn clients_that_do_not_read_kill_no_proxy_and_a_modest_one_keeps_its_connection() {
+    // A receipt would make the primary hash each of these replies.
+    let group = group(&["--primary-port-receipts", "no"]);
+    let Some((mut proxy, container)) = confined(&group) else { return };
+    let mut modest = proxy.session();
+    modest.ok(&["SET", "long", &"x".repeat(1 << 20)]);
+
+    let mut stuck: Vec<Client> = (0..100).map(|_| proxy.session()).collect();
+    for client in &mut stuck {
+        client.raw(&encoded(&[b"GET", b"long"]).repeat(12)).unwrap();
+    }
+    wait_until(PATIENCE, || {
+        assert!(modest.answers());
+        proxy.log().contains("all together exceed their budget")
+    });
+
+    assert_eq!(modest.text(&["GET", "long"]).len(), 1 << 20);
+    assert_eq!(container.kills(), 0);
+    proxy.process = None;
+}
+
+#[test]
+fn long_requests_of_many_clients_pass_through_a_proxy_that_could_not_hold_them_all() {
+    let group = group(&[]);
+    let Some((mut proxy, container)) = confined(&group) else { return };
+
+    // Each request is unanswered until its last byte has come, so a proxy without a budget would keep 200 MB of them.
+    let request = encoded(&[b"ECHO", &vec![b'v'; 10 << 20]]);
+    let (beginning, end) = request.split_at(request.len() - 2);
+    let mut writers: Vec<Client> = (0..20).map(|_| proxy.session()).collect();
+    for writer in &mut writers {
+        writer.raw(beginning).unwrap();
+    }
+    for writer in &mut writers {
+        writer.raw(end).unwrap();
+        assert_eq!(writer.reply().as_bytes().map(<[u8]>::len), Some(10 << 20));
+    }
+
+    assert_eq!(container.kills(), 0);
+    proxy.process = None;
 }
 
 #[test]

@@ -14,7 +14,7 @@
 //! only then the place is given away. Closing cancels what is outstanding.
 //!
 //! Limits: `Limits::slots` completions with data per poll, beyond that receives end with `ENOBUFS` and are armed again at the next poll.
-//! A connection gets one slot per poll, or with a multishot receive up to 32 (a bound of the kernel's).
+//! A connection gets one slot per poll. With a multishot receive, a fast sender can fill all of them.
 //! Needs Linux 5.19; multishot receives and silent sends need 6.1 here.
 
 mod ring_buffers;
@@ -47,6 +47,8 @@ use state::{Completion, Conn, End, Listener};
 const GROUP: u16 = 0;
 /// So many receives after a direct read take one slot each. A multishot receive would leave nothing in the socket for the next one.
 const SINGLE_RECEIVES: u8 = 4;
+/// How many slots a poll can fill while the caller is short of memory.
+const SPARING_SLOTS: u16 = 64;
 /// How long dropping waits for the kernel to let go of the buffers.
 const DROP_WAIT: Duration = Duration::from_secs(1);
 /// The `index` of a [`DataSlot`] from which on it names kept bytes instead of a slot.
@@ -315,6 +317,10 @@ impl Uring {
         let Some(conn) = self.open(key) else { return };
         conn.receiving = false;
         self.cancel_recv(key);
+    }
+
+    pub(crate) fn receive_sparingly(&mut self, is_sparing: bool) {
+        self.buffers.offer_at_most(if is_sparing { SPARING_SLOTS } else { u16::MAX });
     }
 
     fn cancel_recv(&mut self, key: u64) {

@@ -13,7 +13,7 @@
 //!
 //! The kernel goes round all slots that it is given, so only as many are in circulation as were needed at once so far:
 //! their number starts small and doubles when the kernel finds none.
-//! A slot is at any time in one place: in the ring (kernel may write), lent to the caller (nobody writes), or not yet in circulation.
+//! A slot is at any time in one place: in the ring (kernel may write), lent to the caller (nobody writes), withheld, or not yet in circulation.
 
 use std::io;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -33,6 +33,10 @@ pub(super) struct RingBuffers {
     tail: u16,
     /// Slots in circulation: those below this number.
     circulating: u16,
+    /// Slots from this number on are not given back to the kernel.
+    offered_max: u16,
+    /// The free slots that the kernel does not get because of that.
+    withheld: Vec<u16>,
 }
 
 impl RingBuffers {
@@ -49,6 +53,8 @@ impl RingBuffers {
             slot_bytes,
             tail: 0,
             circulating: 0,
+            offered_max: entries,
+            withheld: Vec::new(),
         };
         buffers.circulate(at_first);
         Ok(buffers)
@@ -78,9 +84,22 @@ impl RingBuffers {
         self.circulating > before
     }
 
+    /// Limits how many slots the kernel gets. It still fills those that are in the ring now, but only once.
+    pub(super) fn offer_at_most(&mut self, slots: u16) {
+        if std::mem::replace(&mut self.offered_max, slots) < slots {
+            for slot in std::mem::take(&mut self.withheld) {
+                self.put_back(slot);
+            }
+        }
+    }
+
     /// Gives a slot to the kernel. It must not be in the ring already.
     pub(super) fn put_back(&mut self, slot: u16) {
         assert!(slot < self.circulating, "the kernel only knows slots in circulation");
+        if slot >= self.offered_max {
+            return self.withheld.push(slot);
+        }
+
         let index = usize::from(self.tail & (self.entries - 1));
         let addr = self.slots.as_mut_ptr() as u64 + self.offset(slot) as u64;
 

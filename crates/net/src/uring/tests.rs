@@ -43,3 +43,33 @@ fn a_ring_starts_at_a_page_of_the_kernel() {
     let rings: Vec<_> = (0..8).map(|_| RingBuffers::new(4, 4, 16).unwrap()).collect();
     assert!(rings.iter().all(|ring| ring.ring_addr() % rustix::param::page_size() as u64 == 0));
 }
+
+#[test]
+fn a_sparing_poll_fills_few_slots_and_the_others_return_afterwards() {
+    let limits = Limits { slots: 256, slots_at_first: 256, slot_bytes: 16, ..Limits::default() };
+    let Ok((ring, _)) = setup::ring(limits) else {
+        return skipping::missing("io_uring");
+    };
+    let mut uring = Uring::with_ring(ring, false, limits).unwrap();
+    let mut senders = Vec::new();
+    for _ in 0..200 {
+        let (ours, mut theirs) = UnixStream::pair().unwrap();
+        ours.set_nonblocking(true).unwrap();
+        std::io::Write::write_all(&mut theirs, &[0; 4096]).unwrap();
+        let key = uring.adopt(Arc::new(ours.into()));
+        uring.recv(key);
+        senders.push(theirs);
+    }
+
+    let mut slots_of_fifth_poll = |is_sparing| {
+        uring.receive_sparingly(is_sparing);
+        let mut events = Vec::new();
+        for _ in 0..5 {
+            events.clear();
+            uring.poll(Some(Duration::from_secs(30)), &mut events).unwrap();
+        }
+        events.len()
+    };
+    assert!((1..=usize::from(SPARING_SLOTS)).contains(&slots_of_fifth_poll(true)));
+    assert!(slots_of_fifth_poll(false) > usize::from(SPARING_SLOTS));
+}

@@ -207,6 +207,8 @@ pub struct Usage {
     pub reply_bytes: usize,
     /// The memory of all the session's buffers, in bytes.
     pub memory_bytes: usize,
+    /// The part of that memory which is in buffers with requests or replies. It is 0 for an idle session.
+    pub waiting_bytes: usize,
     /// The primary lets the session run commands. Also true if the primary is another product, which does not report logins.
     pub is_logged_in: bool,
     /// `CLIENT NO-EVICT`.

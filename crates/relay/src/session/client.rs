@@ -8,6 +8,8 @@ use alloc::vec::Vec;
 
 /// While this much waits to be sent to one side, the other side is not read.
 pub const BUFFER_BYTES: usize = 256 << 10;
+/// The same while the relay is short of memory.
+const SHORT_BUFFER_BYTES: usize = 16 << 10;
 /// A client that leaves after its request has waited this long for a reply has given up.
 pub const GIVEN_UP_MS: i64 = 500;
 
@@ -32,6 +34,8 @@ pub struct Client {
     pub(super) drain: Option<Drain>,
     /// The server stops, so no further request leaves.
     pub(super) is_stopped: bool,
+    /// The buffers of all sessions together are near their limit.
+    pub(super) is_short_of_memory: bool,
 }
 
 impl Client {
@@ -58,6 +62,23 @@ impl Client {
     /// Whether so many replies wait for the client that the relay does not read its link.
     #[inline]
     pub fn is_behind(&self) -> bool {
-        self.replies.len() >= BUFFER_BYTES
+        self.replies.len() >= self.buffer_bytes()
+    }
+
+    /// Whether so many requests wait for the link that the relay does not read the client.
+    #[inline]
+    pub fn is_ahead(&self) -> bool {
+        self.requests.unforwarded_len() >= self.buffer_bytes()
+    }
+
+    /// The memory of the buffers that are in use. An empty buffer is small.
+    pub(super) fn busy_bytes(&self) -> usize {
+        let of_requests = if self.requests.is_empty() { 0 } else { self.requests.capacity() };
+        of_requests + if self.replies.is_empty() { 0 } else { self.replies.capacity() }
+    }
+
+    #[inline]
+    fn buffer_bytes(&self) -> usize {
+        if self.is_short_of_memory { SHORT_BUFFER_BYTES } else { BUFFER_BYTES }
     }
 }

@@ -140,6 +140,7 @@ impl Session {
             asked_ms: now_ms,
             drain: None,
             is_stopped: false,
+            is_short_of_memory: false,
         };
         Self { phase: Phase::Fresh, client, resume: Resume::new(token), reads: ReadState::default() }
     }
@@ -297,6 +298,7 @@ impl Session {
                 + self.client.replies.capacity()
                 + self.reads.memory_bytes()
                 + frame_bytes,
+            waiting_bytes: self.client.busy_bytes() + frame_bytes,
             is_logged_in: self.resume.standing.is_logged_in,
             is_protected: self.resume.standing.is_protected,
             is_fresh: matches!(self.phase, Phase::Fresh),
@@ -586,11 +588,28 @@ impl Session {
             Phase::Opening { handshake, is_connected: true, .. } => out.append(&mut handshake.output),
             Phase::Framed(link) if link.is_held() => {}
             Phase::Framed(Link { report_wait: None, .. }) if self.reads.is_relaying() => {
-                let kept_max = if self.resume.standing.is_logged_in { KEPT_BYTES_MAX } else { BUFFER_BYTES };
+                let kept_max = self.kept_bytes_max();
                 self.client.requests.forward(out, kept_max);
+                if self.client.is_short_of_memory {
+                    self.client.requests.shrink(kept_max);
+                }
             }
             Phase::Plain => self.client.requests.forward(out, 0),
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } | Phase::Framed(_) | Phase::Closing => {}
+        }
+    }
+
+    /// How many forwarded bytes the session keeps for a failover.
+    #[inline]
+    fn kept_bytes_max(&self) -> usize {
+        if self.resume.standing.is_logged_in && !self.client.is_short_of_memory { KEPT_BYTES_MAX } else { BUFFER_BYTES }
+    }
+
+    /// Rule 48: the relay cannot stop reading a long request that its primary waits for. So it drops its copy instead.
+    fn set_short_of_memory(&mut self, is_short: bool) {
+        self.client.is_short_of_memory = is_short;
+        if is_short {
+            self.client.requests.shrink(self.kept_bytes_max());
         }
     }
 

@@ -110,6 +110,12 @@ impl Requests {
         self.forget(self.forwarded.saturating_sub(kept_max as u64));
     }
 
+    /// Keeps at most `kept_max` of the forwarded bytes, and frees the memory of the others.
+    pub fn shrink(&mut self, kept_max: usize) {
+        self.forget(self.forwarded.saturating_sub(kept_max as u64));
+        self.bytes.shrink_to(2 * kept_max);
+    }
+
     /// Drops the bytes before `position`, which must all have been forwarded.
     pub fn forget(&mut self, position: u64) {
         assert!(position <= self.forwarded, "only forwarded bytes are forgotten");

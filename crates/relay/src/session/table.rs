@@ -1,7 +1,6 @@
 //! The sessions of a relay by their IDs, and the deadlines of those that wait.
 
 use crate::api::{SessionId, Usage};
-use crate::session::client::BUFFER_BYTES;
 use crate::session::script_texts::ScriptTexts;
 use crate::session::{Phase, Session};
 use alloc::boxed::Box;
@@ -18,6 +17,7 @@ pub struct SessionTable {
     pending: BTreeSet<SessionId>,
     /// No deadline expires and no connection attempt is due before this time.
     wake_ms: Option<i64>,
+    is_short_of_memory: bool,
 }
 
 impl SessionTable {
@@ -49,7 +49,20 @@ impl SessionTable {
     #[inline]
     pub fn wants_input(&self, id: SessionId) -> (bool, bool) {
         let session = self.get(id);
-        (session.client.requests.unforwarded_len() < BUFFER_BYTES, session.client.replies.len() < BUFFER_BYTES)
+        (!session.client.is_ahead(), !session.client.is_behind())
+    }
+
+    /// Rule 48: says whether the buffers of all sessions together are near their limit. Returns whether that is news. The
+    /// driver must then poll each session.
+    pub fn set_short_of_memory(&mut self, is_short: bool) -> bool {
+        if core::mem::replace(&mut self.is_short_of_memory, is_short) == is_short {
+            return false;
+        }
+
+        for session in self.slots.iter_mut().flatten() {
+            session.set_short_of_memory(is_short);
+        }
+        true
     }
 
     /// Whether to shut down the sending side of the link, so that the primary sees the client's end of input.
@@ -108,12 +121,13 @@ impl SessionTable {
         &mut self.slots
     }
 
-    pub(crate) fn insert(&mut self, id: SessionId, session: Session) {
+    pub(crate) fn insert(&mut self, id: SessionId, mut session: Session) {
         if self.slots.len() <= id {
             self.slots.resize_with(id + 1, || None);
         }
 
         assert!(!self.has(id), "the id is free");
+        session.set_short_of_memory(self.is_short_of_memory);
         self.slots[id] = Some(Box::new(session));
     }
 

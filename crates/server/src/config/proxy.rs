@@ -23,6 +23,8 @@ pub fn read(args: &[String]) -> Result<Config, String> {
     let mut include = |pattern: &str| include(&folder.join(pattern).to_string_lossy());
 
     let mut config = Config::default();
+    // The budget of all clients follows from this.
+    config.maxmemory.set_ceiling(crate::os::memory::ceiling());
     for name in [files::PROXY_OPTIONS, LOCAL_FILE] {
         let path = folder.join(name);
         let text = match persist::disk::found(RealDisk.read(&path)) {

@@ -120,33 +120,21 @@ fn sends_long_request(cx: &Context, id: ConnId) -> bool {
     conn.announced_len() >= LONG_REQUEST_BYTES && client.is_some_and(Client::is_in_budget)
 }
 
-/// Closes the largest stalled clients until half of the budget is free. With `is_urgent`, it then closes other clients until the
-/// budget holds.
 fn close_largest(cx: &mut Context, is_urgent: bool) {
     let limit = cx.engine.clients().budget().limit();
     let only_lent = cx.engine.store().meter.only_lent();
-    let mut sum = cx.engine.clients().budget().sum().bytes(only_lent);
+    let sum = cx.engine.clients().budget().sum().bytes(only_lent);
 
     let mut holders = Vec::new();
     for (key, client) in cx.engine.clients().iter() {
         let bytes = client.waiting.bytes(only_lent);
         if bytes > 0 {
-            holders.push(Holder { key, bytes, is_stalled: is_stalled(cx, key) });
+            let is_spared = waits_only_for_commit(cx, key);
+            holders.push(Holder { key, bytes, is_stalled: is_stalled(cx, key), is_spared });
         }
     }
 
-    // A client with less than half of the average is not the cause, even if it is stalled or all larger ones are gone.
-    let bytes_min = sum / holders.len().max(1) / 2;
-    holders.retain(|holder| holder.bytes >= bytes_min && !waits_only_for_commit(cx, holder.key));
-    holders.sort_by_key(|holder| Reverse((holder.is_stalled, holder.bytes)));
-
-    for Holder { key, bytes, is_stalled } in holders {
-        let must_go = if is_stalled { sum > limit / 2 } else { is_urgent && sum > limit };
-        if !must_go {
-            return;
-        }
-
-        sum = sum.saturating_sub(bytes);
+    for Holder { key, bytes, .. } in choose_victims(holders, sum, limit, is_urgent) {
         log!(
             Warning,
             "Closing a client that holds {bytes} bytes, because all clients together may hold only {limit} (maxmemory-clients): {}",
@@ -156,10 +144,34 @@ fn close_largest(cx: &mut Context, is_urgent: bool) {
     }
 }
 
-struct Holder {
-    key: ClientKey,
-    bytes: usize,
-    is_stalled: bool,
+/// A client for which bytes wait. `K` names it.
+pub struct Holder<K> {
+    pub key: K,
+    pub bytes: usize,
+    /// The client itself keeps those bytes waiting.
+    pub is_stalled: bool,
+    /// The client must not be closed.
+    pub is_spared: bool,
+}
+
+/// Chooses the largest stalled clients until half of the budget is free. With `is_urgent`, it then chooses other clients until
+/// the budget holds.
+pub fn choose_victims<K>(mut holders: Vec<Holder<K>>, mut sum: usize, limit: usize, is_urgent: bool) -> Vec<Holder<K>> {
+    // A client with less than half of the average is not the cause, even if it is stalled or all larger ones are gone.
+    let bytes_min = sum / holders.len().max(1) / 2;
+    holders.retain(|holder| holder.bytes >= bytes_min && !holder.is_spared);
+    holders.sort_by_key(|holder| Reverse((holder.is_stalled, holder.bytes)));
+
+    let mut victims = Vec::new();
+    for holder in holders {
+        let must_go = if holder.is_stalled { sum > limit / 2 } else { is_urgent && sum > limit };
+        if !must_go {
+            break;
+        }
+        sum = sum.saturating_sub(holder.bytes);
+        victims.push(holder);
+    }
+    victims
 }
 
 /// Whether a client keeps its bytes waiting itself: it does not read its replies, or does not finish its request or its transaction.

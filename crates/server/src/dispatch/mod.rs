@@ -5,7 +5,7 @@
 //! ```
 
 pub mod accept;
-mod budget;
+pub mod budget;
 pub mod busy;
 mod context;
 pub mod dataset;

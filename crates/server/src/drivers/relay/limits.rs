@@ -32,6 +32,7 @@ pub enum Breach {
     ClosedByPrimary,
     MaxMemory,
     MaxMemoryClients,
+    Budget,
 }
 
 impl fmt::Display for Breach {
@@ -43,6 +44,7 @@ impl fmt::Display for Breach {
             Self::ClosedByPrimary => "its session has ended, and it does not read its last replies",
             Self::MaxMemory => "it is stuck, and holds more than half of maxmemory",
             Self::MaxMemoryClients => "the clients take more than maxmemory-clients",
+            Self::Budget => "it is among the largest clients, and all together exceed their budget (maxmemory-clients)",
         })
     }
 }

@@ -6,6 +6,7 @@
 //!   another relay's session ── this server does not serve ──► a report to that relay
 //! ```
 
+mod budget;
 mod data;
 mod limits;
 mod links;
@@ -26,6 +27,7 @@ use crate::io::{Conn, Connections, Peer};
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use base::host::is_local_client;
+use budget::Budget;
 use data::ReplicaData;
 use engine::clients::relayed::Relayed;
 use engine::clients::sessions::Leaving;
@@ -56,8 +58,6 @@ const HANDSHAKE_MS: i64 = 2000;
 const ACCEPT_MS: i64 = 50;
 /// How long a stopping server keeps a socket open after its last reply, milliseconds.
 const HALF_CLOSED_MS: i64 = 200;
-/// How often the memory of the sessions is measured, milliseconds.
-const MEASURE_EVERY_MS: i64 = 100;
 /// Flags for a send whose completion need not wake the event loop. The relay asks for completions when more is to be sent.
 const QUIETLY: SendFlags = SendFlags { quiet: true, more: false };
 
@@ -87,6 +87,8 @@ struct Sockets {
     outflow: Outflow,
     /// When the client was last seen to make progress, or to have nothing to read.
     progress_ms: i64,
+    /// When the last send to the client began.
+    sent_ms: i64,
     ending: Ending,
 }
 
@@ -135,9 +137,9 @@ pub struct Relay {
     replicated_bytes: u64,
     view_inputs: Option<ViewInputs>,
     reports: Reports,
-    /// The memory of all sessions in bytes, and when it is measured again.
+    /// The memory of all sessions in bytes.
     memory_bytes: usize,
-    next_measure_ms: i64,
+    budget: Budget,
     /// Since when a stop waits only for the sessions.
     ready_to_exit_ms: Option<i64>,
     /// Since when the sessions are being ended, because the group has removed this server.
@@ -160,7 +162,7 @@ impl Relay {
             view_inputs: None,
             reports: Reports::default(),
             memory_bytes: 0,
-            next_measure_ms: 0,
+            budget: Budget::default(),
             ready_to_exit_ms: None,
             removed_ms: None,
         }
@@ -193,6 +195,11 @@ impl Relay {
     #[inline]
     pub fn memory_bytes(&self) -> usize {
         self.memory_bytes
+    }
+
+    /// The bytes of requests and replies that wait for all sessions, as last measured.
+    pub fn waiting_bytes(&self) -> usize {
+        if self.core.has_sessions() { self.budget.waiting_bytes() } else { 0 }
     }
 
     /// When the next round is due.
@@ -292,7 +299,7 @@ impl Relay {
             let view = View { place, history: history.to_string(), is_linked, group: cx.membership.group_text() };
             self.configure(cx);
             self.core.set_view(now_ms, view);
-            self.next_measure_ms = now_ms;
+            self.budget.hasten();
         } else if self.core.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
             self.core.tick(now_ms);
         }
@@ -321,9 +328,9 @@ impl Relay {
             }
         }
         self.connect_waiting(cx);
-        if now_ms >= self.next_measure_ms {
-            self.next_measure_ms = now_ms + MEASURE_EVERY_MS;
+        if self.budget.is_due(now_ms) {
             self.close_overdue(cx);
+            self.keep_budget(cx);
             self.memory_bytes = self.session_ids().map(|id| self.memory_of(cx.connections, id)).sum();
         }
     }
@@ -354,7 +361,9 @@ impl Relay {
         cx.connections.net().outlast_missing_routes();
         self.update_notice(cx, true);
         self.tell_links(cx, LinkEvent::Second);
-        if !self.core.is_empty() {
+        if self.core.is_empty() {
+            cx.connections.net_mut().receive_sparingly(false);
+        } else {
             self.configure(cx);
             self.close_stalled(cx);
             self.evict_sessions(cx);
@@ -478,7 +487,7 @@ impl Relay {
                 log!(Warning, "{relay} closes {address}: {breach}");
                 cx.engine.stats_mut().output_limit_closes += 1;
             }
-            Breach::MaxMemory | Breach::MaxMemoryClients => {
+            Breach::MaxMemory | Breach::MaxMemoryClients | Breach::Budget => {
                 log!(Notice, "{relay} closes {address}: {breach}");
                 cx.engine.stats_mut().evicted_clients += 1;
             }
@@ -514,8 +523,14 @@ impl Relay {
         if self.sessions.len() <= id {
             self.sessions.resize_with(id + 1, || None);
         }
-        self.sessions[id] =
-            Some(Sockets { client: conn, is_encrypted, outflow, progress_ms: now_ms, ending: Ending::Open });
+        self.sessions[id] = Some(Sockets {
+            client: conn,
+            is_encrypted,
+            outflow,
+            progress_ms: now_ms,
+            sent_ms: now_ms,
+            ending: Ending::Open,
+        });
         self.configure(cx);
         let arrival = Arrival {
             is_local: is_local_client(&address),
@@ -601,6 +616,7 @@ impl Relay {
     /// Bytes have come from either side.
     pub fn received(&mut self, cx: &mut Context, conn: ConnId, slot: DataSlot) {
         let bytes = cx.connections.net().data(slot);
+        self.budget.note_arrival(bytes.len());
         let (link, event) = match self.side_of(cx, conn) {
             Some(Side::Client(id)) => {
                 // A client may write a whole pipeline before it reads.
@@ -866,6 +882,7 @@ impl Relay {
             // The last reply leaves together with the end of the connection, so that the client sends no further request.
             let more = self.core.is_draining() && self.core.sessions().is_closing(id);
             sockets.outflow.send(connections, client, replies, SendFlags { more, ..QUIETLY });
+            sockets.sent_ms = cx.engine.core.steady_ms();
         }
 
         let mut awaits_send = self.core.sessions().has_replies(id) || sockets.outflow.has_inherited_replies();

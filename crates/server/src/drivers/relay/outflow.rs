@@ -95,6 +95,11 @@ impl Outflow {
             + if is_sending { self.sending.bytes } else { 0 }
     }
 
+    /// The length of the unsent replies, without the strings that they share with the data.
+    pub fn own_bytes(&self, is_sending: bool) -> usize {
+        self.bytes(is_sending) - self.shared_bytes(is_sending)
+    }
+
     /// The length of the shared strings in the unsent replies.
     pub fn shared_bytes(&self, is_sending: bool) -> usize {
         let waiting = self.inherited_replies.as_ref().map_or(0, |inherited_replies| inherited_replies.shared_len());

@@ -119,7 +119,7 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
             Gauge "redis_max_clients": "The most clients that may connect.";
         "client_budget_bytes" => or_zero(e.clients().budget().limit()),
             Gauge "rekindle_client_budget_bytes": "The most bytes that may wait in the buffers of all clients.";
-        "client_waiting_bytes" => e.clients().budget().sum().bytes(e.store().meter.only_lent()),
+        "client_waiting_bytes" => e.clients().budget().sum().bytes(e.store().meter.only_lent()) + source.services.relay.waiting_bytes(),
             Gauge "rekindle_client_waiting_bytes": "The bytes of requests and replies that wait in those buffers.";
         "request_bytes_max" => or_zero(e.config().request_bytes_max()),
             Gauge "rekindle_request_max_bytes": "The longest request that a client may send, or 0 for no limit.";
