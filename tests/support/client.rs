@@ -148,10 +148,11 @@ impl Client {
     /// Bounds waiting for replies.
     pub fn set_limit(&self, limit: Duration) {
         match &self.socket {
-            Socket::Tcp(s) => s.set_read_timeout(Some(limit)).unwrap(),
-            Socket::Tls(s) => s.socket().set_read_timeout(Some(limit)).unwrap(),
-            Socket::Unix(s) => s.set_read_timeout(Some(limit)).unwrap(),
+            Socket::Tcp(s) => s.set_read_timeout(Some(limit)).and(s.set_write_timeout(Some(limit))),
+            Socket::Tls(s) => s.socket().set_read_timeout(Some(limit)).and(s.socket().set_write_timeout(Some(limit))),
+            Socket::Unix(s) => s.set_read_timeout(Some(limit)).and(s.set_write_timeout(Some(limit))),
         }
+        .unwrap();
     }
 
     /// Whether the end of a TCP connection has already arrived. It does not wait.

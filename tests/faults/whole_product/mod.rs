@@ -9,6 +9,7 @@ mod balancer;
 mod balancer_names;
 mod defaults;
 mod faults;
+mod greedy_clients;
 mod lost_proxies;
 mod lost_relays;
 mod narrow_links;
