@@ -6,6 +6,7 @@ use crate::support::container::Container;
 use crate::support::starts::start_after;
 use crate::support::{Client, Killed, PATIENCE, Product, Server, wait_until};
 use resp::Value;
+use std::sync::Barrier;
 use std::thread;
 
 const MB: usize = 1 << 20;
@@ -95,10 +96,15 @@ fn maxmemory_clients_does_not_let_such_clients_run_further_ahead() {
 #[test]
 fn clients_that_read_their_long_replies_are_only_slowed_down() {
     let Some(confined) = Confined::start(&[]) else { return };
-    let mut clients = confined.stuck_clients(60, &read_hash().repeat(4));
+    let requests = read_hash().repeat(4);
+    let start = Barrier::new(60);
     thread::scope(|scope| {
-        for client in &mut clients {
-            scope.spawn(move || {
+        for _ in 0..60 {
+            scope.spawn(|| {
+                // A client that had sent before its thread ran would rightly count as stuck.
+                let mut client = confined.client();
+                start.wait();
+                client.raw(&requests).unwrap();
                 for _ in 0..4 {
                     assert_whole_hash(&client.reply());
                 }
