@@ -45,7 +45,8 @@ pub fn free_range(count: u16) -> u16 {
             continue;
         }
         reserved.unused.start += count;
-        if (first..first + count).all(has_no_listener) {
+        // Tests that look for a port in a reply would take a timeout such as 10000 for it.
+        if !first.is_multiple_of(1000) && (first..first + count).all(has_no_listener) {
             return first;
         }
     }
