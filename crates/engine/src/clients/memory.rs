@@ -25,6 +25,8 @@ const BUCKET_MAX_LOG: u32 = 33;
 const BUCKETS: usize = (BUCKET_MAX_LOG - BUCKET_MIN_LOG + 1) as usize;
 /// A lower limit would leave nobody to talk to.
 const LIMIT_MIN: usize = 128 << 10;
+/// How many of the largest clients are compared for one eviction.
+const CANDIDATES_MAX: usize = 64;
 /// A client gets no time to read if it alone takes the limit divided by this.
 const SPARED_DIVISOR: usize = 4;
 /// What an entry in a table of names costs beside the name.
@@ -194,14 +196,20 @@ impl Clients {
                 && now_ms - client.active_ms < STALL_MS
                 && client.counted_bytes < limit / SPARED_DIVISOR
         };
-
-        let largest = self.memory.buckets.iter().rev().find(|bucket| !bucket.is_empty())?;
-        largest.iter().copied().find(|key| !is_spared(&self[*key]))
+        self.one_of_largest(is_spared)
     }
 
     /// One of the largest clients that `maxmemory-clients` may close.
     pub fn largest_evictable(&self) -> Option<ClientKey> {
-        self.memory.buckets.iter().rev().find_map(|bucket| bucket.first().copied())
+        self.one_of_largest(|_| false)
+    }
+
+    /// Among clients of about the same size, one with further requests goes before one that only waits for its reply.
+    fn one_of_largest(&self, is_spared: impl Fn(&Client) -> bool) -> Option<ClientKey> {
+        let bucket = self.memory.buckets.iter().rev().find(|bucket| !bucket.is_empty())?;
+        let candidates = || bucket.iter().copied().filter(|key| !is_spared(&self[*key]));
+        let asking = candidates().take(CANDIDATES_MAX).find(|key| self[*key].traffic.query_bytes > 0);
+        asking.or_else(|| candidates().next())
     }
 }
 

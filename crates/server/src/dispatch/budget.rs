@@ -121,6 +121,7 @@ fn sends_long_request(cx: &Context, id: ConnId) -> bool {
 }
 
 fn close_largest(cx: &mut Context, is_urgent: bool) {
+    let now_ms = cx.engine.core.steady_ms();
     let limit = cx.engine.clients().budget().limit();
     let only_lent = cx.engine.store().meter.only_lent();
     let sum = cx.engine.clients().budget().sum().bytes(only_lent);
@@ -130,7 +131,8 @@ fn close_largest(cx: &mut Context, is_urgent: bool) {
         let bytes = client.waiting.bytes(only_lent);
         if bytes > 0 {
             let is_spared = waits_only_for_commit(cx, key);
-            holders.push(Holder { key, bytes, is_stalled: is_stalled(cx, key), is_spared });
+            let unread_ms = (client.traffic.sending_bytes > 0).then(|| now_ms - client.active_ms);
+            holders.push(Holder { key, bytes, is_stalled: is_stalled(cx, key), unread_ms, is_spared });
         }
     }
 
@@ -150,17 +152,23 @@ pub struct Holder<K> {
     pub bytes: usize,
     /// The client itself keeps those bytes waiting.
     pub is_stalled: bool,
+    /// If replies wait for the client to read them, for how long it has neither read nor sent.
+    pub unread_ms: Option<i64>,
     /// The client must not be closed.
     pub is_spared: bool,
 }
 
 /// Chooses the largest stalled clients until half of the budget is free. With `is_urgent`, it then chooses other clients until
-/// the budget holds.
+/// the budget holds: first one that alone holds more than half of it, and then those that have left their replies unread for longest.
+/// Size alone would be a bad guide, since one ordinary pipeline is larger than each of a hundred clients that have just stopped reading.
 pub fn choose_victims<K>(mut holders: Vec<Holder<K>>, mut sum: usize, limit: usize, is_urgent: bool) -> Vec<Holder<K>> {
     // A client with less than half of the average is not the cause, even if it is stalled or all larger ones are gone.
     let bytes_min = sum / holders.len().max(1) / 2;
     holders.retain(|holder| holder.bytes >= bytes_min && !holder.is_spared);
-    holders.sort_by_key(|holder| Reverse((holder.is_stalled, holder.bytes)));
+    holders.sort_by_key(|holder| {
+        let unread_ms = if holder.is_stalled { None } else { holder.unread_ms };
+        Reverse((holder.is_stalled, holder.bytes > limit / 2, unread_ms, holder.bytes))
+    });
 
     let mut victims = Vec::new();
     for holder in holders {
@@ -182,7 +190,8 @@ fn is_stalled(cx: &Context, key: ClientKey) -> bool {
 
     match client.traffic.intake {
         Intake::Reading => false,
-        Intake::Clogged(since_ms) => is_silent || now_ms - since_ms >= STALL_MS,
+        // A client that still sends may be writing its whole pipeline before it reads.
+        Intake::Clogged(_) => is_silent,
         Intake::Idle => {
             let waits_for_server = |id| {
                 cx.connections.get(id).is_some_and(|conn| conn.is_held())
@@ -198,4 +207,30 @@ fn waits_only_for_commit(cx: &Context, key: ClientKey) -> bool {
     cx.engine.core.pressure() < Pressure::Over
         && cx.membership.sendable(key.0) == Some(0)
         && cx.engine.clients()[key].traffic.sending_bytes == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The victims among clients with these bytes and times, none of which has stalled yet, under a budget of 1,000 bytes.
+    fn victims(clients: &[(usize, Option<i64>)]) -> Vec<usize> {
+        let holder = |(key, &(bytes, unread_ms))| Holder { key, bytes, is_stalled: false, unread_ms, is_spared: false };
+        let holders = clients.iter().enumerate().map(holder).collect();
+        let sum = clients.iter().map(|(bytes, _)| bytes).sum();
+        choose_victims(holders, sum, 1000, true).iter().map(|victim| victim.key).collect()
+    }
+
+    #[test]
+    fn a_busy_pipeline_outlasts_smaller_clients_that_have_just_stopped_reading() {
+        for pipeline in [(400, None), (400, Some(0))] {
+            let clients = [&[pipeline][..], &[(100, Some(20)); 12]].concat();
+            assert_eq!(victims(&clients), [1, 2, 3, 4, 5, 6]);
+        }
+    }
+
+    #[test]
+    fn a_client_that_alone_holds_most_of_the_budget_goes_first() {
+        assert_eq!(victims(&[(300, Some(20)), (300, Some(20)), (900, Some(0))]), [2]);
+    }
 }

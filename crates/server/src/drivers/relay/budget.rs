@@ -4,8 +4,8 @@
 //! |---|---|
 //! | above half of the budget | Each session gets smaller buffers, and keeps no long request for a failover. A round reads at most 1 MB. |
 //! | above the budget | The largest sessions whose clients do not read are closed. |
-//! | above one and a half budgets | The same, without waiting whether they read. After half a second the largest of the others follow. |
-//! | above two and a half budgets | Those follow at once. |
+//! | above one and a half budgets | So are others whose replies wait. After half a second, any session can be closed. |
+//! | above two and a half budgets | Any session can be closed at once. |
 //!
 //! Before that, one round can read many megabytes of a fast sender, which leave again soon. So the others get more time and more room.
 
@@ -20,20 +20,17 @@ use relay::SessionId;
 const MEASURE_EVERY_MS: i64 = 100;
 /// They are measured sooner when the budget, divided by this, has arrived since.
 const ARRIVAL_DIVISOR: usize = 8;
-/// A client counts as stalled after one send to it has taken this long, milliseconds.
+/// A client counts as stalled after it has neither read its replies nor sent anything for this long, milliseconds.
 const STALL_MS: i64 = 1000;
-/// The same above the ceiling, where the relay cannot wait for more certainty.
-const URGENT_STALL_MS: i64 = 1;
-
-/// For so long the sum may be above that ceiling before sessions are closed that are not stalled, milliseconds.
+/// For so long the sum may be above one and a half budgets before sessions are closed whose replies do not wait, milliseconds.
 const PATIENCE_MS: i64 = 500;
 
 /// What the relay knows of one session's buffers.
 struct Measure {
     id: SessionId,
     waiting_bytes: usize,
-    /// For how long the present send to its client has been under way.
-    sending_ms: i64,
+    /// For how long a send to its client has been under way, while that client has sent nothing.
+    unread_ms: i64,
     /// `CLIENT NO-EVICT`.
     is_protected: bool,
 }
@@ -99,15 +96,15 @@ impl Budget {
         }
 
         let has_lost_patience = above_ceiling_since_ms.is_some_and(|since_ms| now_ms - since_ms >= PATIENCE_MS);
-        let is_urgent = has_lost_patience || sum > ceiling.saturating_add(limit);
-        let stall_ms = if sum > ceiling { URGENT_STALL_MS } else { STALL_MS };
+        let spares_none = has_lost_patience || sum > ceiling.saturating_add(limit);
         let holders = sessions.iter().filter(|session| session.waiting_bytes > 0).map(|session| Holder {
             key: session.id,
             bytes: session.waiting_bytes,
-            is_stalled: session.sending_ms >= stall_ms,
-            is_spared: session.is_protected,
+            is_stalled: session.unread_ms >= STALL_MS,
+            unread_ms: Some(session.unread_ms),
+            is_spared: session.is_protected || session.unread_ms == 0 && !spares_none,
         });
-        let victims = choose_victims(holders.collect(), sum, limit, is_urgent);
+        let victims = choose_victims(holders.collect(), sum, limit, sum > ceiling);
         Verdict { is_short_of_memory, victims: victims.iter().map(|victim| victim.key).collect() }
     }
 }
@@ -153,7 +150,7 @@ impl Relay {
         Measure {
             id,
             waiting_bytes: usage.waiting_bytes + sockets.outflow.own_bytes(is_sending) + to_primary,
-            sending_ms: if is_sending { now_ms - sockets.sent_ms } else { 0 },
+            unread_ms: if is_sending { now_ms - sockets.sent_ms.max(sockets.progress_ms) } else { 0 },
             is_protected: usage.is_protected,
         }
     }
@@ -165,8 +162,7 @@ mod tests {
 
     /// The victims of a measurement after `after_ms` of sessions with these bytes and times, under a budget of 1,000 bytes.
     fn victims(after_ms: i64, sessions: &[(usize, i64)]) -> Vec<SessionId> {
-        let measure =
-            |(id, &(waiting_bytes, sending_ms))| Measure { id, waiting_bytes, sending_ms, is_protected: false };
+        let measure = |(id, &(waiting_bytes, unread_ms))| Measure { id, waiting_bytes, unread_ms, is_protected: false };
         let sessions: Vec<Measure> = sessions.iter().enumerate().map(measure).collect();
 
         let mut budget = Budget::default();
