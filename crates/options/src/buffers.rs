@@ -44,6 +44,12 @@ impl Config {
         self.part_of_memory(BUDGET_DIVISOR).max(self.given_client_bytes_max().unwrap_or(0))
     }
 
+    /// Whether `maxmemory` leaves room for the whole budget, so that the buffers of clients need not count for it.
+    pub fn has_room_for_budget(&self) -> bool {
+        let is_small_part = self.maxmemory.percent().is_some_and(|percent| percent <= DATA_PERCENT);
+        is_small_part && self.client_budget_bytes() == self.part_of_memory(BUDGET_DIVISOR)
+    }
+
     /// The most bytes of one request, of one transaction, or of one script's writes. `usize::MAX` if there is no such limit.
     #[inline]
     pub fn request_bytes_max(&self) -> usize {

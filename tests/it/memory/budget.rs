@@ -94,6 +94,34 @@ fn maxmemory_clients_does_not_let_such_clients_run_further_ahead() {
 }
 
 #[test]
+fn stuck_clients_take_no_room_from_the_data() {
+    let Some(confined) = Confined::start(&["--maxmemory", "45%"]) else { return };
+    let mut modest = confined.client();
+    let value = "v".repeat(MB / 2);
+    let mut count = 0;
+    while modest.text(&["SET", &format!("filler:{count}"), &value]) == "OK" {
+        count += 1;
+    }
+    for number in 0..8 {
+        modest.call(&["DEL", &format!("filler:{number}")]);
+    }
+
+    // They hold several times the 4 MB that are free, but less than the budget, so they stay.
+    let _stuck = confined.stuck_clients(12, &read_hash().repeat(30));
+    wait_until(PATIENCE, || {
+        modest.ok(&["SET", "modest", "yes"]);
+        let clients = modest.text(&["CLIENT", "LIST"]);
+        clients
+            .lines()
+            .filter(|line| !line.contains(" idle=0 ") && !line.contains(" idle=1 ") && !line.contains(" idle=2 "))
+            .count()
+            >= 12
+    });
+    modest.ok(&["SET", "modest", "yes"]);
+    assert!(confined.count("client_waiting_bytes") > 8 * MB);
+}
+
+#[test]
 fn clients_that_read_their_long_replies_are_only_slowed_down() {
     let Some(confined) = Confined::start(&[]) else { return };
     let requests = read_hash().repeat(4);

@@ -110,12 +110,14 @@ impl Clients {
         let maxmemory = config.maxmemory.get();
         let limit = config.given_client_bytes_max().map(|bytes| bytes.max(LIMIT_MIN));
         self.memory.budget.set_limit(config.client_budget_bytes());
+        self.memory.transit.set_own_room(config.has_room_for_budget());
         if (limit, maxmemory as usize) == (self.memory.limit, self.memory.maxmemory) {
             return false;
         }
         let budget = std::mem::take(&mut self.memory.budget);
         self.memory = ClientMemory { limit, budget, maxmemory: maxmemory as usize, ..ClientMemory::default() };
         self.memory.transit.set_maxmemory(maxmemory as usize);
+        self.memory.transit.set_own_room(config.has_room_for_budget());
         for (_, client) in &mut self.slab {
             client.counted_bytes = 0;
             client.transit = Share::default();

@@ -17,6 +17,8 @@
 //! Buffers count for at most half of `maxmemory` together, so that they cannot empty a cache. A client that holds more than that alone
 //! does not count at all. The server closes such clients when they stay stuck.
 //!
+//! No buffer counts if `maxmemory` leaves room for the whole budget of clients, as it does in a group.
+//!
 //! Whoever resizes a client's buffers only lists the client. [`Transit::measure_listed`] measures the listed ones before a decision.
 
 use crate::clients::{Class, Client, ClientFlags, ClientKey, Intake};
@@ -112,6 +114,8 @@ pub struct Transit {
     queues: Queues,
     /// The most bytes that count.
     counted_max: usize,
+    /// The buffers have their own room beside `maxmemory`.
+    has_own_room: bool,
     listed: Vec<ClientKey>,
 }
 
@@ -125,12 +129,17 @@ impl Transit {
         self.counted_max = counted_bytes_max(maxmemory);
     }
 
+    pub(crate) fn set_own_room(&mut self, has_own_room: bool) {
+        self.has_own_room = has_own_room;
+    }
+
     /// The bytes that do not count, as of the last [`Transit::measure_listed`]. `only_lent` are those of the long values that no key owns
     /// any more, and that only replies hold.
     #[inline]
     pub fn exempt(&self, only_lent: usize) -> usize {
         let stalled_values = self.stalled_values(only_lent);
-        let beyond_max = (self.counted + self.queues.longest + stalled_values).saturating_sub(self.counted_max);
+        let counted_max = if self.has_own_room { 0 } else { self.counted_max };
+        let beyond_max = (self.counted + self.queues.longest + stalled_values).saturating_sub(counted_max);
         self.exempt - self.queues.longest + only_lent - stalled_values + beyond_max
     }
 
