@@ -83,6 +83,7 @@ Options, which may also stand in DIRECTORY/local.conf:
   --admin-bind ADDRESS...      Listen there for those, instead of on the loopback. See --admin-token
   --dir PATH                   Where the proxy keeps what it has learned of the group: DIRECTORY by default
   --primary-port-timeout MS    How long a client waits for a primary: 10000 by default
+  --shutdown-timeout SECONDS   How long the proxy serves its remaining clients after SIGTERM: 8 by default
   --masteruser USER            The user as which the proxy asks for the primary: app by default. See --masterauth-file
 
 It also takes these options of the server, which `rekindle server --help OPTION` explains: client-output-buffer-limit,
