@@ -182,7 +182,7 @@ impl Status {
         let cannot_store = aof.failure().is_some() || cx.save_stops_writes();
 
         let reasons = Reason::Loading.bit_if(loading.hides_data())
-            | Reason::NoQuorum.bit_if(lacks_quorum || is_unconverted || quorum.role_state.is_congested())
+            | Reason::NoQuorum.bit_if(lacks_quorum || is_unconverted)
             | Reason::Unconverted.bit_if(is_unconverted)
             | Reason::Removed.bit_if(quorum.role_state.withholds_data())
             | Reason::ReadOnly.bit_if(is_replica && settings.replica_read_only)

@@ -142,20 +142,32 @@ fn after_the_timeout_waiting_clients_are_closed_and_nothing_runs_until_a_majorit
 }
 
 #[test]
-fn held_replies_have_a_memory_bound() {
-    let group = Voters::start(&["--quorum-reads", "confirm"]);
+fn held_replies_stay_within_the_budget_of_clients_and_nobody_gets_an_error() {
+    const REPLY_BYTES: usize = 4 << 20;
+    let group = Voters::start(&["--quorum-reads", "confirm", "--maxmemory", "1%"]);
     let primary = &group.0[0];
-    primary.int(&["SETRANGE", "big", &(16 << 20).to_string(), "x"]);
+    let budget = primary.number("client_budget_bytes") as usize;
+    primary.ok(&["SET", "k", &"v".repeat(4096)]);
+    let read = [&["MGET"][..], &["k"; REPLY_BYTES / 4096]].concat();
+
     group.freeze_replicas();
-    let mut readers: Vec<_> = (0..16).map(|_| begin(&group, primary, &["GET", "big"])).collect();
-    group.wait(|| {
-        let mut client = begin(&group, primary, &["STRLEN", "big"]);
-        !is_silent(&mut client) && primary.text(&["GET", "big"]).starts_with("MASTERDOWN")
-    });
-    assert!(primary.number("quorum_held_bytes") < 257 << 20);
+    let mut readers: Vec<_> = (0..2 * budget / REPLY_BYTES).map(|_| primary.client()).collect();
+    for reader in &mut readers {
+        reader.send(&read);
+    }
+    group.wait(|| primary.number("client_waiting_bytes") as usize > budget);
+    let mut modest = primary.client();
+    modest.send(&["STRLEN", "k"]);
+    assert!(is_silent(&mut modest));
+    assert!((primary.number("quorum_held_bytes") as usize) < budget + 2 * REPLY_BYTES);
+
     group.thaw_replicas();
-    assert_eq!(readers[0].reply().as_bytes().map(<[u8]>::len), Some((16 << 20) + 1));
-    assert_eq!(primary.int(&["STRLEN", "big"]), (16 << 20) + 1);
+    std::thread::scope(|scope| {
+        for reader in &mut readers {
+            scope.spawn(move || assert_eq!(reader.reply().elements().len(), REPLY_BYTES / 4096));
+        }
+    });
+    assert_eq!(modest.reply(), Value::Int(4096));
 }
 
 #[test]

@@ -41,9 +41,6 @@ use aof::Aof;
 use repl::mutants::{Mutant, breaks};
 use repl::{ReplicaId, Stage};
 
-/// Data commands are refused while more than this many bytes of replies are held, and one reply has waited for [`Timer::Congestion`].
-const HELD_BYTES_MAX: usize = 256 << 20;
-
 /// What a round's last step needs to know about the rest of the server.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Process<'a> {
@@ -715,9 +712,7 @@ impl Quorum {
     #[inline]
     fn advance_leader(&mut self, now: Now, held: Held, cx: &mut Context) {
         let now_ms = now.fresh();
-        let RoleState { role: Role::Leader(leader), local, is_congested, gives_up, has_news, .. } =
-            &mut self.role_state
-        else {
+        let RoleState { role: Role::Leader(leader), local, gives_up, has_news, .. } = &mut self.role_state else {
             unreachable!("the server leads")
         };
 
@@ -726,8 +721,6 @@ impl Quorum {
         // A lone voter confirms its own probe. No answer will trigger the round that releases the replies, so request that round here.
         *has_news |= leader.probes.confirmed() > confirmed;
 
-        let has_waited = held.since_ms.is_some_and(|at_ms| now_ms - at_ms >= Timer::Congestion.ms());
-        *is_congested = held.bytes > HELD_BYTES_MAX && has_waited;
         *gives_up = now_ms - self.awake_ms >= Timer::Stall.ms() && leader.time_out(now_ms, held, &mut self.counts, cx);
         *gives_up |= leader.review_storage(now_ms, local, cx);
 

@@ -82,8 +82,6 @@ pub struct RoleState {
     pub size: u8,
     /// The held replies must be given up, together with this round's replies.
     pub gives_up: bool,
-    /// Too many replies are held.
-    pub is_congested: bool,
     /// Until when this server keeps acknowledging as a voter, after it has received the record that ends the group.
     pub farewell_until_ms: Option<FreshTime>,
     /// When the server last stepped down.
@@ -104,7 +102,6 @@ impl RoleState {
             has_keys: false,
             size: 0,
             gives_up: false,
-            is_congested: false,
             farewell_until_ms: None,
             stepped_down_ms: FreshTime::default(),
             has_news: false,
@@ -245,11 +242,6 @@ impl RoleState {
         matches!(&self.role, Role::Leader(leader) if leader.is_waking())
     }
 
-    #[inline]
-    pub fn is_congested(&self) -> bool {
-        self.is_congested
-    }
-
     /// The last record, for a snapshot.
     pub fn quorum_record_text(&self) -> Option<String> {
         self.local.affiliation.last_record().map(Record::to_string)
@@ -297,7 +289,6 @@ impl RoleState {
             }
             Role::Follower(_, election) => {
                 assert!(self.is_bound() || !election.is_candidate(), "only a member of a group is a candidate");
-                assert!(!self.is_congested, "only a primary is congested");
             }
         }
     }
@@ -421,7 +412,6 @@ impl RoleState {
         self.role = Role::Follower(Follower::deposed(), election);
         self.size = record.size;
         self.gives_up = true;
-        self.is_congested = false;
 
         self.local.affiliation.raise_floor(&cx.node);
         if !cx.engine.script_suspended || record.is_closing() {
@@ -502,7 +492,6 @@ impl RoleState {
         }
 
         // One more round releases the replies that were held.
-        self.is_congested = false;
         self.has_news = true;
 
         self.local.store(cx, None);

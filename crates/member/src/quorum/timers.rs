@@ -157,8 +157,6 @@ pub enum Timer {
     Notice,
     /// The longest time by which busy notices, or a congested link, postpone a timeout.
     Busy,
-    /// Too many held replies stop data commands once one of them has waited this long.
-    Congestion,
     /// The pause after the voter file could not be changed.
     StoreRetry,
     /// A write that has failed on this server's disk reaches the other voters' disks within this time.
@@ -248,7 +246,6 @@ impl Timer {
             Self::Late => 250,
             Self::Notice => 100,
             Self::Busy => 30_000,
-            Self::Congestion => 100,
             Self::StoreRetry => 1000,
             Self::WriteSpread => 200,
             Self::CaughtUp => 500,
