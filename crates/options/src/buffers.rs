@@ -6,8 +6,8 @@
 use crate::Config;
 use crate::memory_limit::DATA_PERCENT;
 
-/// The server's memory divided by this is the budget of all clients.
-const BUDGET_DIVISOR: u64 = 6;
+/// The server's memory divided by this is the budget of all clients. With unused capacity and TLS, their bytes take up to twice as much.
+const BUDGET_DIVISOR: u64 = 8;
 /// The same for one request in a group. A member holds a request up to four times while it runs.
 const REQUEST_DIVISOR: u64 = 16;
 /// A script needs room for its arguments, and for what it makes of them.
@@ -88,12 +88,12 @@ mod tests {
     fn the_limits_follow_the_part_of_the_machine_that_a_server_has() {
         let group = "group shop a b c\n";
         for (machine_mb, lines, budget_mb, request_mb) in [
-            (512, "maxmemory 45%", 86, 32),
-            (512, "maxmemory 100mb", 86, 32),
-            (1536, "maxmemory 15%", 86, 32),
+            (512, "maxmemory 45%", 64, 32),
+            (512, "maxmemory 100mb", 64, 32),
+            (1536, "maxmemory 15%", 64, 32),
             (512, "maxmemory 1%", 16, 16),
             (512, "maxmemory-clients 200mb\nproto-max-request-len 50mb", 200, 50),
-            (512, "maxmemory-clients 10mb", 86, 32),
+            (512, "maxmemory-clients 10mb", 64, 32),
         ] {
             let config = config(machine_mb * MB, &format!("{group}{lines}"));
             assert_eq!(config.client_budget_bytes(), budget_mb * MB, "{lines}");

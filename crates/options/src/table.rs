@@ -493,7 +493,7 @@ options! {
     /// How much may wait to be sent to another node before the link is closed. 0 is no limit.
     cluster_link_sendbuf_limit: Size = Bytes(0), "cluster-link-sendbuf-limit", Live, Works(Cluster), hook Cluster;
     /// The memory that the buffers of all clients may use together before the largest clients are closed, in bytes or as a percentage of `maxmemory`.
-    /// With 0, they may use a sixth of the machine's memory, and the server slows clients down before it closes any.
+    /// With 0, they may use an eighth of the machine's memory, and the server slows clients down before it closes any.
     maxmemory_clients: BytesOrPercent = BytesOrPercent(0), "maxmemory-clients", Live, Works(Clients), marks [Shared];
     /// How much input of one client may wait to run, a queued transaction included, before it is closed. It also bounds the writes of one script
     /// that wait for replicas or the append-only file.

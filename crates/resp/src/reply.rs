@@ -8,6 +8,9 @@ use crate::Inserts;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
+/// [`Out::take_front`] shrinks the front if it has moved more bytes than this out of it.
+const MOVED_BYTES_KEPT: usize = 16 << 10;
+
 /// The protocol version of a connection, chosen by `HELLO`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Protocol {
@@ -126,6 +129,10 @@ impl Out {
         if let Some(len) = len {
             self.buf.extend_from_slice(&buf[len..]);
             buf.truncate(len);
+            // A slow reader may keep the front for long. The memory of the bytes that have moved must not stay with it.
+            if self.buf.len() > MOVED_BYTES_KEPT {
+                buf.shrink_to_fit();
+            }
             self.inserts = inserts.split_off(len);
         }
         (buf, inserts)
@@ -469,5 +476,14 @@ mod tests {
         let mut expected = alloc::string::String::from(":7\r\n*12\r\n");
         (0..12).for_each(|i| expected.push_str(&alloc::format!(":{i}\r\n")));
         check(write, &expected, &expected);
+    }
+
+    #[test]
+    fn a_short_front_does_not_keep_the_memory_of_a_long_rest() {
+        let mut out = Out::default();
+        out.buf.resize(1 << 20, b'x');
+        let (front, _) = out.take_front(Some(100), Vec::new());
+        assert_eq!([front.len(), out.buf.len()], [100, (1 << 20) - 100]);
+        assert!(front.capacity() < 1000);
     }
 }

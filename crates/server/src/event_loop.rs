@@ -22,7 +22,6 @@ use crate::listening::sockets::Listening;
 use crate::os::hangs::{self, HangGuard};
 use crate::os::launch::Launch;
 use crate::os::log::{self, log};
-use crate::os::purger::Purger;
 use crate::os::{clock, process};
 use crate::services::{Mode, Services};
 use engine::clients::ClientKey;
@@ -50,7 +49,6 @@ pub struct EventLoop {
     admin: Option<AdminPort>,
     timers: Timers,
     hang_guard: HangGuard,
-    purger: Purger,
     workers: Receiver<WorkerEvent>,
     /// Reports that wait for the end of a script.
     held: Vec<WorkerEvent>,
@@ -95,7 +93,6 @@ impl EventLoop {
             discovery,
             admin,
             timers,
-            purger: Purger::default(),
             hang_guard: HangGuard::default(),
             workers,
             held: Vec::new(),
@@ -343,7 +340,7 @@ impl EventLoop {
         }
 
         housekeeping::sample(&mut self.engine);
-        self.purger.tick(self.engine.store().meter.used() as u64, self.engine.config().maxmemory.ceiling_bytes());
+        self.dispatcher.budget.purge(&self.engine);
         if self.engine.core.conditions().any(Conditions::PAUSED) {
             self.engine.core.pause_changed();
         }

@@ -10,8 +10,8 @@ use std::sync::Barrier;
 use std::thread;
 
 const MB: usize = 1 << 20;
-/// The budget is a sixth of this.
-const CONTAINER_BYTES: usize = 192 * MB;
+/// The budget is an eighth of this.
+const CONTAINER_BYTES: usize = 256 * MB;
 const FIELDS: usize = 100;
 
 /// A server in a container, with a hash of about 1 MB.
@@ -229,7 +229,7 @@ fn a_reply_that_the_server_could_not_hold_closes_its_client_without_a_part_of_it
 #[test]
 fn a_percentage_that_is_set_after_the_container_has_shrunk_refers_to_the_new_size() {
     let Some(confined) = Confined::start(&["--maxmemory", "45%"]) else { return };
-    confined.container.resize(100 * MB as u64);
+    confined.container.resize(200 * MB as u64);
     confined.client().ok(&["CONFIG", "SET", "maxmemory", "45%"]);
-    assert_eq!([confined.count("maxmemory"), confined.count("client_budget_bytes")], [45 * MB, 17 * MB]);
+    assert_eq!([confined.count("maxmemory"), confined.count("client_budget_bytes")], [90 * MB, 25 * MB]);
 }

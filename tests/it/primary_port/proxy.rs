@@ -596,9 +596,9 @@ fn a_client_that_never_reads_or_never_logs_in_costs_bounded_memory() {
     assert!(growth < 64 << 20, "{growth} bytes");
 }
 
-/// A proxy in a container of 128 MB, and that container.
+/// A proxy in a container of 160 MB, and that container.
 fn confined(group: &Voters) -> Option<(Proxy, Container)> {
-    let container = Container::new(128 << 20)?;
+    let container = Container::new(160 << 20)?;
     let mut proxy = Proxy::before(group, &[]);
     let [.., processes] = container.launcher();
     proxy.restart_under(&format!("echo $$ >{processes}"));

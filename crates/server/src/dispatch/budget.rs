@@ -6,15 +6,19 @@
 use super::context::Context;
 use crate::io::Wait;
 use crate::os::log::log;
+use crate::os::purger::Purger;
 use engine::clients::budget::Pressure;
 use engine::clients::transit::STALL_MS;
 use engine::clients::{Client, ClientKey, Intake};
+use engine::engine::Engine;
 use net::ConnId;
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 
 /// Under pressure, an unfinished request of this length must wait for its turn.
 const LONG_REQUEST_BYTES: usize = 64 << 10;
+/// The next sender waits while earlier requests take more of the log's memory than the budget, divided by this.
+const LOG_DIVISOR: usize = 4;
 /// A sender loses its turn if it sends nothing for this long.
 const SILENCE_MS: i64 = 200;
 /// If the budget stays full for this long, the largest clients are closed even if they make progress.
@@ -31,6 +35,7 @@ pub struct Enforcer {
     held: VecDeque<ConnId>,
     full_since_ms: Option<i64>,
     next_search_ms: i64,
+    purger: Purger,
 }
 
 impl Enforcer {
@@ -58,10 +63,18 @@ impl Enforcer {
         self.relieve(cx)
     }
 
+    /// Gives freed pages back if the machine is nearly full. Call it with each tick.
+    pub fn purge(&mut self, engine: &Engine) {
+        self.purger.tick(engine.store().meter.used() as u64, engine.config().maxmemory.ceiling_bytes());
+    }
+
     #[cold]
     fn relieve(&mut self, cx: &mut Context) -> bool {
         // Only the completion of a send shows that its memory is free.
         cx.connections.net_mut().want_completions();
+
+        // Between two ticks, greedy clients can free and take more memory than the machine has left.
+        self.purge(cx.engine);
 
         let now_ms = cx.engine.core.steady_ms();
         let before = cx.engine.core.pressure();
@@ -106,6 +119,7 @@ impl Enforcer {
             }
         } else if pressure == Pressure::High
             && self.sender.is_none()
+            && cx.membership.log_beyond_backlog(cx.engine) <= cx.engine.clients().budget().limit() / LOG_DIVISOR
             && let Some(id) = self.held.pop_front()
         {
             cx.connections.hold(id, false);

@@ -101,7 +101,7 @@ pub struct Dispatcher {
     earlier_reply_bytes: usize,
     /// The connections whose part of the batch was cut short because of their replies.
     paced: Vec<ConnId>,
-    budget: budget::Enforcer,
+    pub budget: budget::Enforcer,
     /// Connections that ended while requests of theirs were still to run.
     leaving: BTreeMap<ConnId, Option<io::Error>>,
     /// The connections that are being flushed. The list keeps its memory.
