@@ -64,6 +64,11 @@ impl Plan {
     }
 }
 
+/// Whether the write at this position begins in this segment.
+fn holds(segment: &Segment, write: Position) -> bool {
+    segment.id == write.id && (segment.start..segment.end).contains(&write.offset)
+}
+
 /// Why there is no plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
@@ -442,16 +447,20 @@ impl<'a> View<'a> {
 
     /// The segment in which the write at this position arrived first, and the time of that.
     fn first_arrival(&self, write: Position) -> Result<Option<(i64, &Segment)>, Refusal> {
-        let has_write =
-            |segment: &&Segment| segment.id == write.id && (segment.start..segment.end).contains(&write.offset);
         // Of two archivers, one may have got the write long after it was made.
         let mut arrivals = Vec::new();
-        for segment in self.catalog.segments().filter(has_write) {
+        for segment in self.catalog.segments().filter(|segment| holds(segment, write)) {
             if arrivals.iter().all(|(at_ms, _)| segment.period.first_ms < *at_ms) {
                 arrivals.push((self.arrival_ms(segment, write)?, segment));
             }
         }
         Ok(arrivals.into_iter().min_by_key(|(at_ms, _)| *at_ms))
+    }
+
+    /// Whether another archiver has stored a shard's write as a group's, because the conversion was soon undone.
+    fn is_also_of_group(&self, write: Position, at_ms: i64) -> bool {
+        let has_write = |segment: &Segment| segment.scope == Scope::Server && holds(segment, write);
+        self.catalog.segments().any(has_write) && !self.catalog.may_lack_other_shards(write, at_ms)
     }
 
     fn plan_before(&self, write: Position) -> Result<Plan, Refusal> {
@@ -472,6 +481,9 @@ impl<'a> View<'a> {
         }
         match (self.plan_cluster_before(write, at_ms), group) {
             (Err(Refusal::NotOffered(_)), Some(group)) => group,
+            (Err(Refusal::NotOffered(_)), None) if self.is_also_of_group(write, at_ms) => {
+                self.single(write, at_ms, i64::MAX)
+            }
             (Ok(cluster), Some(Ok(group))) if cluster.parts.iter().all(|part| part.at_ms <= group.at_ms) => Ok(group),
             (outcome, _) => outcome,
         }
