@@ -194,7 +194,7 @@ impl Core {
 
     /// The command that a request names, where nothing more has to be known to tell it: it has no subcommands, the number of arguments is
     /// right, and no command has another name.
-    #[inline]
+    #[inline(always)]
     pub fn find_plain(&self, args: &Args) -> Option<&'static Command> {
         let command = self.table.resolve_plain(args)?;
         self.renamed.is_empty().then_some(command)
