@@ -876,9 +876,9 @@ impl Clients {
         session.pack_transaction(client);
         session.refresh(client);
         client.flags.set(ClientFlags::MOVING | ClientFlags::POSTPONED, false);
-        let Some(state) =
-            session.encoded().filter(|_| !is_bound(client) && !session.is_bound(client)).map(<[u8]>::to_vec)
-        else {
+        let can_move = !is_bound(client) && !session.is_bound(client);
+        let state = if can_move { session.encoded().map(<[u8]>::to_vec) } else { None };
+        let Some(state) = state else {
             client.session = Some(session);
             self.close_after_reply(key);
             return None;
