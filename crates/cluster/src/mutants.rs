@@ -135,6 +135,8 @@ pub enum Mutant {
     ResetsOtherNode,
     /// The winner of a commit quorum keeps the keys of a former slot if it hears of the next owner only later.
     SweepsOnlyAtElection,
+    /// The primary of a commit quorum saves a new slot before it is committed, and claims it after a restart.
+    SavesUncommittedSlots,
 }
 
 base::mutant_switch!(Mutant);

@@ -95,6 +95,26 @@ pub fn a_winner_deletes_the_keys_of_a_former_slot_when_it_hears_of_the_owner() -
     await_rest(world, 3 * TIMEOUT)
 }
 
+/// The target takes a slot while it is cut off from its voters, and restarts. Its successor does not have the slot.
+pub fn a_target_that_restarts_claims_no_slot_that_it_has_not_committed() -> Verdict {
+    /// It has no keys, since this world cannot move keys one by one.
+    const SLOT: u16 = 100;
+
+    let world = &mut cluster()?;
+    ok(world, TARGET, &format!("SETSLOT {SLOT} IMPORTING {}", world.id(SOURCE)))?;
+    ok(world, SOURCE, &format!("SETSLOT {SLOT} MIGRATING {}", world.id(TARGET)))?;
+
+    world.cut(&[TARGET], &[TARGET + 3, TARGET + 6], 2 * TIMEOUT);
+    world.send(TARGET, &format!("SETSLOT {SLOT} NODE {}", world.id(TARGET)));
+    world.run_for(TIMEOUT / 4)?;
+    world.crash(TARGET, false);
+    world.start(TARGET);
+    world.run_for(4 * TIMEOUT)?;
+
+    let source = world.core(SOURCE).myself();
+    require(world, source.slots().contains(SLOT), "the source keeps the slot")
+}
+
 #[test]
 fn a_source_takes_granted_slots_back_only_from_a_forgotten_shard() -> Verdict {
     let (world, lost) = (&mut cluster()?, [TARGET, TARGET + 3, TARGET + 6]);
@@ -131,5 +151,6 @@ mod hold {
         the_next_source_completes_a_committed_grant,
         a_move_does_not_wait_for_a_dead_voter,
         a_winner_deletes_the_keys_of_a_former_slot_when_it_hears_of_the_owner,
+        a_target_that_restarts_claims_no_slot_that_it_has_not_committed,
     ];
 }

@@ -118,6 +118,11 @@ const BY_SCENARIO: &[Directed] = &[
         group_moves::a_winner_deletes_the_keys_of_a_former_slot_when_it_hears_of_the_owner,
         "keeps keys",
     ),
+    (
+        Mutant::SavesUncommittedSlots,
+        group_moves::a_target_that_restarts_claims_no_slot_that_it_has_not_committed,
+        "the source keeps the slot",
+    ),
 ];
 
 /// The same in the world of whole clusters, where clients notice.

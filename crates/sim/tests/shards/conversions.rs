@@ -73,6 +73,11 @@ fn random_worlds_find_an_unconverted_member_that_serves() {
 /// disk.
 #[test]
 pub fn a_spare_that_the_bus_has_misled_returns_to_the_primary() -> Verdict {
-    run(&Plan::from_seed(77_000_099), false)?;
+    // About one timing in twenty has that race. With several, a change of the world is unlikely to remove it from all.
+    for seed in [23, 46, 49, 63] {
+        let mut plan = Plan::from_seed(77_000_099);
+        plan.stage.seed = seed;
+        run(&plan, false)?;
+    }
     Ok(())
 }

@@ -188,10 +188,27 @@ impl Group {
         }
     }
 
-    /// Changes a copy of the view to what the file has to say, if a winner waits for a save.
+    /// The slots that this primary has in its view, although the group may never get them.
+    ///
+    /// A member that does not serve claims all slots of its view, and a source would yield these to it. So they leave the
+    /// view when the term ends, and they are never in the file, from which a restart takes the view.
+    fn uncommitted_gains(&self, view: &View) -> SlotSet {
+        match self.term() {
+            Some(term) if term.is_serving() => intersection(&term.uncommitted_gains(), view.myself().slots()),
+            Some(_) | None => SlotSet::default(),
+        }
+    }
+
+    /// Changes a copy of the view to what the file has to say: the slots of a winner that waits for a save, and no
+    /// uncommitted slot.
     pub fn amend(&self, view: &mut alloc::borrow::Cow<'_, View>) {
         if let Some((ownership, config_epoch)) = self.term().and_then(Term::unsaved) {
             ownership.install(view.to_mut(), config_epoch);
+        }
+
+        let gains = self.uncommitted_gains(view);
+        if !gains.is_empty() && !breaks(Mutant::SavesUncommittedSlots) {
+            view.to_mut().assign(&gains, None);
         }
     }
 }
@@ -254,6 +271,7 @@ pub fn warn_of_keys_without_slot(cx: &mut Context, slots_with_keys: &SlotSet) {
 
 /// The node's place in a group has changed.
 pub fn observe_role(cx: &mut Context, group_role: Option<GroupRole>) {
+    let gains = cx.group.uncommitted_gains(&cx.view);
     match (&mut cx.group.state, group_role) {
         (RoleState::Outside, None) | (RoleState::Follower(_), Some(GroupRole::Follower)) => {}
         (RoleState::Leader(term), Some(GroupRole::Leader { epoch, committed })) if term.epoch() == epoch => {
@@ -264,11 +282,8 @@ pub fn observe_role(cx: &mut Context, group_role: Option<GroupRole>) {
                 // The file may already name this node as primary.
                 cx.view.touch();
             }
-            // Its claim has no limit from now on, and a source would yield a slot to it that the group may never get.
-            if let (RoleState::Leader(term), Some(_)) = (&*state, group_role)
-                && term.is_serving()
-            {
-                cx.view.assign(&intersection(&term.uncommitted_gains(), cx.view.myself().slots()), None);
+            if group_role.is_some() {
+                cx.view.assign(&gains, None);
             }
             cx.group.state = match group_role {
                 None => RoleState::Outside,
@@ -279,6 +294,11 @@ pub fn observe_role(cx: &mut Context, group_role: Option<GroupRole>) {
                 }
             };
         }
+    }
+
+    // The file may now have the slots that it has left out.
+    if !gains.is_empty() && gains != cx.group.uncommitted_gains(&cx.view) {
+        cx.view.touch();
     }
 }
 
