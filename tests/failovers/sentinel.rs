@@ -76,6 +76,33 @@ fn a_coordinated_failover_loses_no_acknowledged_write() {
 }
 
 #[test]
+fn a_writer_is_closed_in_a_coordinated_failover_before_it_gets_readonly() {
+    let (group, sentinels) = watched();
+    let mut writer = group.0[0].direct_client();
+    wait_until(PATIENCE, || sentinels[0].text(&["SENTINEL", "FAILOVER", NAME, "COORDINATED"]) == "OK");
+
+    let mut acknowledged = 0;
+    while let Ok(reply) = writer.try_call(&["INCR", "k"]) {
+        acknowledged += 1;
+        assert_eq!(reply, resp::Value::Int(acknowledged));
+    }
+    let new = wait_for_switch(&group, &sentinels);
+    assert_eq!(group.0[new].int(&["INCRBY", "k", "0"]), acknowledged);
+}
+
+#[test]
+fn sentinels_end_a_forced_handover_to_a_silent_replica() {
+    let (group, sentinels) = watched();
+    group.0[1].signal("STOP");
+    group.0[0].ok(&["FAILOVER", "TO", "127.0.0.1", &group.0[1].port.to_string(), "TIMEOUT", "10", "FORCE"]);
+
+    assert_eq!(wait_for_switch(&group, &sentinels), 2);
+    wait_until(PATIENCE, || group.0[0].info("master_failover_state") == "no-failover");
+    group.0[1].signal("CONT");
+    group.wait_for_replicas(2);
+}
+
+#[test]
 fn sentinels_follow_a_failover_of_the_primary_at_once() {
     let (group, sentinels) = watched();
     group.0[0].ok(&["FAILOVER", "TO", "127.0.0.1", &group.0[2].port.to_string()]);

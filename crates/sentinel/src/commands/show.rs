@@ -250,7 +250,7 @@ pub(super) fn help() -> Reply {
         "    Show the other Sentinels of a master.",
         "SET <master-name> <option> <value> [<option> <value> ...]",
         "    Change options of a master.",
-        "SIMULATE-FAILURE [CRASH-AFTER-ELECTION] [CRASH-AFTER-PROMOTION] [HELP]",
+        "SIMULATE-FAILURE (CRASH-AFTER-ELECTION|CRASH-AFTER-PROMOTION|HELP) [(CRASH-AFTER-ELECTION|CRASH-AFTER-PROMOTION|HELP) ...]",
         "    Crash at such a moment, for tests.",
         "HELP",
         "    Print this help.",

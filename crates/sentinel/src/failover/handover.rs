@@ -6,7 +6,7 @@
 //! ```text
 //!  plain         CLIENT PAUSE ms WRITE ─► INFO until the replica's offset is the primary's ─► SLAVEOF NO ONE
 //!                (writers wait, nothing is acknowledged)                                   ─► SLAVEOF the new one
-//!  COORDINATED   FAILOVER TO host port TIMEOUT ms ─► INFO until the replica is a primary   (the primary does it all)
+//!  COORDINATED   CLIENT PAUSE ms WRITE ─► FAILOVER TO host port TIMEOUT ms ─► INFO until the replica is a primary
 //! ```
 //!
 //! A pause also blocks the other sentinels' links to the primary, since a hello is a PUBLISH, which counts as a write.
@@ -96,6 +96,10 @@ impl Leader<'_> {
     /// Asks the primary to pause its writers, or to hand over before `until`.
     fn ask_primary(&mut self, until: u64) {
         if self.failover().is_coordinated() {
+            // The pause of FAILOVER ends with the handover. The writers would then get READONLY until they are closed.
+            let pause = (until + GRACE_MS - self.cx.now).to_string();
+            self.links.send(self.cx, self.id, Asked::Nothing, &["CLIENT", "PAUSE", &pause, "WRITE"]);
+
             let addr = &self.cx.view[self.promoted()].addr;
             let host = self.cx.announced(addr);
             let words =
@@ -264,7 +268,9 @@ impl Leader<'_> {
         }
 
         if let Reply::Error(error) = reply {
+            // FAILOVER ABORT must not follow, since the reason may be that somebody else's handover is under way.
             self.failover_mut().paused_until = None;
+            self.links.send(self.cx, self.id, Asked::Nothing, &["CLIENT", "UNPAUSE"]);
             self.give_up_handover(&format!("the primary cannot hand over: {}", String::from_utf8_lossy(error)));
             return;
         }
@@ -332,8 +338,10 @@ impl Leader<'_> {
 
         let Some(failover) = self.running.as_ref() else { return };
         if failover.paused_until.is_some() && self.is_open() {
-            let command = if failover.is_coordinated() { ["FAILOVER", "ABORT"] } else { ["CLIENT", "UNPAUSE"] };
-            self.links.send(self.cx, self.id, Asked::Nothing, &command);
+            if failover.is_coordinated() {
+                self.links.send(self.cx, self.id, Asked::Nothing, &["FAILOVER", "ABORT"]);
+            }
+            self.links.send(self.cx, self.id, Asked::Nothing, &["CLIENT", "UNPAUSE"]);
         }
     }
 

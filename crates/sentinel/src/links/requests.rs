@@ -50,6 +50,10 @@ pub(crate) fn change_role(cx: &mut Context, links: &mut Links, id: InstanceId, r
 
     // One transaction changes the role, writes it to the file, and makes the clients ask again for the primary.
     links.send(cx, id, Asked::RoleChange("MULTI"), &["MULTI"]);
+    if cx.view.reports(id).hands_over {
+        // A server refuses a new role during its FAILOVER, which never ends if FORCE has chosen a silent replica.
+        links.send(cx, id, Asked::Nothing, &["FAILOVER", "ABORT"]);
+    }
     links.send(cx, id, Asked::RoleChange("SLAVEOF"), &["SLAVEOF", &host, &port]);
     links.send(cx, id, Asked::RoleChange("CONFIG REWRITE"), &["CONFIG", "REWRITE"]);
     links.send(cx, id, Asked::RoleChange("CLIENT KILL"), &["CLIENT", "KILL", "TYPE", "normal"]);
