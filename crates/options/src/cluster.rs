@@ -63,7 +63,10 @@ impl Config {
 
     /// All settings that conflict with cluster mode, if it is on.
     pub fn cluster_conflicts(&self) -> impl Iterator<Item = ClusterConflict> + use<> {
-        const LABEL: &str = "The name must have fewer than 256 characters, and only letters, digits and - . _ : /";
+        const LABEL: &str = "The name has an invalid character, or is too long. It may have up to 255 letters, digits \
+            and - . _ : /";
+        const HOST: &str = "The value is not a valid IP address or host name: it has an invalid character, or is too \
+            long. A name of more than 45 characters belongs in cluster-announce-hostname";
         const OPEN_BUS: &str = "cluster-bus-port-protected-mode is yes, but without tls-cluster any host that reaches the bus port can \
             join the cluster. Set tls-cluster yes, or set cluster-bus-port-protected-mode no if a firewall guards that port";
         let is_cluster = self.is_cluster();
@@ -75,11 +78,7 @@ impl Config {
                 "cluster-databases",
                 "cluster-databases must be at most 65536",
             ),
-            (
-                is_empty_or::<Host>(self.cluster_announce_ip.get()),
-                "cluster-announce-ip",
-                "Invalid IP address or host name. A name of more than 45 characters belongs in cluster-announce-hostname",
-            ),
+            (is_empty_or::<Host>(self.cluster_announce_ip.get()), "cluster-announce-ip", HOST),
             (
                 is_empty_or::<Ipv4Addr>(self.cluster_announce_client_ipv4.get()),
                 "cluster-announce-client-ipv4",

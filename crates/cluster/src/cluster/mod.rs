@@ -714,7 +714,11 @@ impl Cluster {
             cx.close(id);
             return true;
         }
+        // As in Redis, a packet is counted even if it is then refused.
         cx.counters.bytes_received += bytes.len() as u64;
+        if let Some(count) = wire::kind_of(bytes).and_then(|kind| cx.counters.received.get_mut(usize::from(kind))) {
+            *count += 1;
+        }
         let Packet { header, body } = match wire::decode(bytes) {
             Ok(packet) => packet,
             Err(error) => {
@@ -722,7 +726,6 @@ impl Cluster {
                 return false;
             }
         };
-        cx.counters.received[usize::from(body.kind())] += 1;
         if self.dropped_kind == DROP_ALL || self.dropped_kind == i64::from(body.kind()) {
             if self.closes_on_drop {
                 cx.close(id);

@@ -30,8 +30,11 @@ fn fingerprint() -> String {
 }
 
 /// A cursor of CLUSTERSCAN is `fingerprint-{tag}-position`. Clients route it as a key, by its tag.
+///
+/// The beginning of a slot is the same in every process, so its fingerprint is 0.
 fn cursor_text(slot: Slot, position: u64) -> Vec<u8> {
-    [fingerprint().as_bytes(), b"-{", &tag_of(slot), b"}-", position.to_string().as_bytes()].concat()
+    let fingerprint = if position == 0 { "0".to_owned() } else { fingerprint() };
+    [fingerprint.as_bytes(), b"-{", &tag_of(slot), b"}-", position.to_string().as_bytes()].concat()
 }
 
 /// The slot of a cursor and the position in it. A cursor from another process begins its slot anew.
@@ -39,8 +42,9 @@ fn read_cursor(text: &[u8]) -> Option<(Slot, u64)> {
     let tag = hash_tag(text)?;
     let open = text.iter().position(|byte| *byte == b'{')?;
     let own = text[..open].strip_suffix(b"-")?;
-    let position = base::num::parse_i64(text[open + tag.len() + 2..].strip_prefix(b"-")?)?;
-    let (slot, position) = (slot_of(text), u64::try_from(position).ok()?);
+    let digits = text[open + tag.len() + 2..].strip_prefix(b"-")?;
+    let position: u64 = str::from_utf8(digits).ok()?.parse().ok()?;
+    let slot = slot_of(text);
     let is_known = own == fingerprint().as_bytes() && slot_of_cursor(position) == slot;
     Some((slot, if is_known { position } else { 0 }))
 }

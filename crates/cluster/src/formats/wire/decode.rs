@@ -76,12 +76,12 @@ pub fn kind_of(buffer: &[u8]) -> Option<u16> {
     Some(u16::from_be_bytes([*buffer.get(12)?, *buffer.get(13)?]) & !kind::LIGHT)
 }
 
-/// The length of the packet at the beginning of `buffer`, once its first 16 bytes are there. The rest may still be missing.
+/// The length of the packet at the beginning of `buffer`, once its type has arrived. The rest may still be missing.
 pub fn frame(buffer: &[u8]) -> Result<Option<usize>, FrameError> {
     if buffer.iter().zip(SIGNATURE).any(|(byte, expected)| byte != expected) {
         return Err(FrameError::Signature);
     }
-    let Some(head) = buffer.first_chunk::<LIGHT_HEADER_LEN>() else { return Ok(None) };
+    let Some(head) = buffer.first_chunk::<14>() else { return Ok(None) };
     let len = u32::from_be_bytes([head[4], head[5], head[6], head[7]]);
     let marked = u16::from_be_bytes([head[12], head[13]]);
     let least = if marked & kind::LIGHT == 0 { HEADER_LEN } else { LIGHT_HEADER_LEN };

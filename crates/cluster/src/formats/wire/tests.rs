@@ -81,7 +81,7 @@ fn a_light_packet_has_a_header_of_sixteen_bytes() {
     let bytes = b"RCmb\0\0\0\x1d\0\x01\0\0\x80\x0a\0\0\0\0\0\x02\0\0\0\x03chhey";
     assert_eq!(encode(None, &body), bytes);
     assert_eq!(decode(bytes), Ok(Packet { header: None, body }));
-    assert_eq!((frame(&bytes[..15]), frame(&bytes[..16])), (Ok(None), Ok(Some(29))));
+    assert_eq!((frame(&bytes[..13]), frame(&bytes[..14])), (Ok(None), Ok(Some(29))));
 }
 
 #[test]
