@@ -69,13 +69,14 @@ fn flags(row: &Value, container: Option<&Value>) -> String {
 
 /// Writes the fields of `Spec` that come from the object `dispatch`.
 fn dispatch(out: &mut String, facts: &Value) {
-    const ENUMS: [(&str, &str); 9] = [
+    const ENUMS: [(&str, &str); 10] = [
         ("unanswered", "Unanswered"),
         ("shares", "Shares"),
         ("program", "NamedBy"),
         ("secrets", "Secrets"),
         ("channels", "ChannelArgs"),
-        ("target_db", "TargetDb"),
+        ("named_dbs", "NamedDbs"),
+        ("lists_keys", "ListsKeys"),
         ("timeout", "TimeoutArg"),
         ("key_parser", "KeyParser"),
         ("beyond_arity", "BeyondArity"),

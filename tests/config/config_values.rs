@@ -358,7 +358,7 @@ fn a_rule_for_a_command_that_is_not_here_is_kept_without_effect() {
     assert!(texts(&server.call(&["ACL", "LIST"]))[2].ends_with(" -@all +commandlog|len +@pathhash +ping"));
     assert!(server.text(&["ACL", "DRYRUN", "v", "SLOWLOG", "LEN"]).contains("no permissions"));
     // A typo must not pass for protection.
-    for rule in ["-flushal", "-@dangerus", "+commandlog|lem", "db=0", "role=admin"] {
+    for rule in ["-flushal", "-@dangerus", "+commandlog|lem", "db=first", "role=admin"] {
         assert!(server.text(&["ACL", "SETUSER", "u", rule]).starts_with("ERR"), "{rule}");
     }
 }

@@ -70,6 +70,23 @@ impl Keys {
         }
     }
 
+    /// Whether the key may be accessed in some way.
+    pub fn include(&self, key: &[u8]) -> bool {
+        match self {
+            Self::All => true,
+            Self::These(patterns) => patterns.keys().any(|pattern| glob_matches(pattern, key, false)),
+        }
+    }
+
+    /// Whether all keys that match this pattern may be accessed. That is known only if the pattern is an allowed one, or
+    /// begins with an allowed prefix.
+    pub fn include_matches_of(&self, pattern: &[u8]) -> bool {
+        let Self::These(patterns) = self else { return true };
+        let is_literal = |text: &[u8]| !text.iter().any(|byte| b"*?[\\".contains(byte));
+        let mut prefixes = patterns.keys().filter_map(|allowed| allowed.strip_suffix(b"*"));
+        patterns.contains_key(pattern) || prefixes.any(|prefix| is_literal(prefix) && pattern.starts_with(prefix))
+    }
+
     /// Whether any key may be read, whatever its name.
     pub fn allow_reading_all(&self) -> bool {
         match self {

@@ -3,12 +3,14 @@
 //! ```text
 //!   rules ──► User ──► Selector ──► CommandSet   which commands, as bits
 //!   (words)    │          │   └───► Keys         which keys, for reading and for writing
-//!              │          └───────► Channels     which channels
+//!              │          ├───────► Channels     which channels
+//!              │          └───────► Databases    which databases
 //!              └─► Passwords
 //! ```
 //!
-//! A user may run a request if *one* of its selectors allows all of it: the command, each key and each channel. The first selector
-//! is the user's own, the others are in parentheses in its rules. Rules, error texts and descriptions match Redis 7.2.
+//! A user may run a request if *one* of its selectors allows all of it: the command, each database, each key and each
+//! channel. The first selector is the user's own, the others are in parentheses in its rules.
+//! Rules, error texts and descriptions match Redis 7.2, and for databases Valkey 9.2.
 //!
 //! This crate only parses rules and answers questions. The engine enforces the answers and implements the `ACL` command.
 #![forbid(unsafe_code)]
@@ -16,6 +18,7 @@
 
 mod channels;
 mod commands;
+mod databases;
 pub mod file;
 mod foreign;
 mod keys;
@@ -47,17 +50,25 @@ pub struct Request<'a> {
     pub args: &'a Args<'a>,
     /// The request's keys. Only a selector that restricts keys has them extracted.
     pub keys: &'a KeyCache,
+    /// The database that is selected when the request runs.
+    pub db: usize,
+    /// How many databases the server has.
+    pub db_count: usize,
 }
 
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denial {
+    /// The database at this argument index is denied. The index 0 stands for those that no argument names.
+    Database(usize),
     /// No selector allows the command.
     Command,
     /// The key at this argument index is denied.
     Key(usize),
     /// The arguments are malformed, so it is unknown which keys the request would use.
     UnknownKeys,
+    /// The reply could name keys that the user may not access.
+    ForeignKeys,
     /// The channel at this argument index is denied.
     Channel(usize),
     /// The client is not logged in, or its user has been deleted.

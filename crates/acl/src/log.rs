@@ -14,6 +14,8 @@ pub enum Reason {
     Key,
     /// A channel.
     Channel,
+    /// A database.
+    Database,
 }
 
 impl Reason {
@@ -24,6 +26,7 @@ impl Reason {
             Self::Command => "command",
             Self::Key => "key",
             Self::Channel => "channel",
+            Self::Database => "database",
         }
     }
 }
@@ -31,9 +34,10 @@ impl Reason {
 impl From<Denial> for Reason {
     fn from(denial: Denial) -> Self {
         match denial {
-            Denial::Command | Denial::UnknownKeys | Denial::NoUser => Self::Command,
+            Denial::Command | Denial::UnknownKeys | Denial::ForeignKeys | Denial::NoUser => Self::Command,
             Denial::Key(_) => Self::Key,
             Denial::Channel(_) => Self::Channel,
+            Denial::Database(_) => Self::Database,
         }
     }
 }
@@ -96,7 +100,7 @@ pub struct Log {
     entries: VecDeque<Entry>,
     next_id: u64,
     /// The total number of refusals for each reason.
-    counts: [u64; 4],
+    counts: [u64; 5],
 }
 
 /// Identical refusals that are further apart than this get separate entries.

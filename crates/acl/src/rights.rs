@@ -16,7 +16,7 @@ pub enum Right {
     AnyPassword,
     /// Logging in with the password that has this hash.
     Password(Hash),
-    /// Some commands, keys or channels.
+    /// Some commands, databases, keys or channels.
     Permissions,
 }
 
@@ -118,7 +118,8 @@ mod tests {
         for rules in [">b", "nopass", "~w", "allkeys", "allchannels", "+@all", "+select", "(~v +del)"] {
             assert_eq!(old.lost_in(&after(&old, rules)), [], "{rules}");
         }
-        for rules in ["resetkeys ~x", "resetkeys %R~x ~y", "resetchannels", "-get", "-select", "clearselectors"] {
+        for rules in ["resetkeys ~x", "resetkeys %R~x ~y", "resetchannels", "-get", "-select", "clearselectors", "db=1"]
+        {
             assert_eq!(old.lost_in(&after(&old, rules)), [Right::Permissions], "{rules}");
         }
         let lost = old.lost_in(&after(&old, "off resetpass >b"));
@@ -142,6 +143,9 @@ mod tests {
             "resetkeys %R~x",
             "resetkeys ~y",
             "resetchannels",
+            "db=0,1",
+            "db=1,2",
+            "resetdbs",
             "clearselectors",
         ];
         let old = user("on >a >b ~x ~y &c +@all (~z +set)");

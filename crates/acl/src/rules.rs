@@ -31,6 +31,8 @@ pub enum RuleError {
     BadHash,
     /// The rule restricts the first argument of a subcommand: `+config|get|x`.
     FirstArgOfSubcommand,
+    /// No server could have a database with this number.
+    DatabaseOutOfRange,
 }
 
 /// Redis's error text.
@@ -50,6 +52,7 @@ impl fmt::Display for RuleError {
                 "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters"
             }
             Self::FirstArgOfSubcommand => "Allowing first-arg of a subcommand is not supported",
+            Self::DatabaseOutOfRange => "The provided database ID is out of range",
         })
     }
 }

@@ -134,6 +134,11 @@ impl User {
         self.selectors().any(Selector::is_unlimited)
     }
 
+    /// Whether one of its rules limits its databases.
+    pub fn is_confined(&self) -> bool {
+        self.selectors().any(Selector::is_confined)
+    }
+
     /// All selectors, the root selector first.
     pub fn selectors(&self) -> impl Iterator<Item = &Selector> {
         std::iter::once(&self.root).chain(&self.selectors)
@@ -150,14 +155,15 @@ impl User {
     }
 
     /// Whether one selector allows a request. If none does, the denial is chosen as in Redis: a channel rather than a
-    /// key, a key rather than the command, and among several the last argument.
+    /// key, a key rather than the command, the command rather than a database, and among several the last argument.
     pub fn check(&self, request: &Request) -> Result<(), Denial> {
-        let mut worst = Denial::Command;
+        let mut worst = Denial::Database(0);
         let weight = |denial: Denial| match denial {
-            Denial::Command | Denial::NoUser => (0, 0),
-            Denial::UnknownKeys => (1, 0),
-            Denial::Key(at) => (1, at),
-            Denial::Channel(at) => (2, at),
+            Denial::Database(at) => (0, at),
+            Denial::Command | Denial::NoUser => (1, 0),
+            Denial::UnknownKeys | Denial::ForeignKeys => (2, 0),
+            Denial::Key(at) => (2, at),
+            Denial::Channel(at) => (3, at),
         };
         for selector in self.selectors() {
             match selector.check(request) {
@@ -172,6 +178,15 @@ impl User {
     /// Whether one selector allows a request and also reading every key: for keys that a request derives while it runs.
     pub fn may_read_all_keys(&self, request: &Request) -> bool {
         self.selectors().any(|selector| selector.check(request).is_ok() && selector.keys.allow_reading_all())
+    }
+
+    /// Whether the user may be told that this key has changed, by a keyspace event or by a broadcast invalidation.
+    ///
+    /// In Redis only the rights to channels and commands decide that. A user with a rule for databases must also have
+    /// access to the key, since channels belong to no database.
+    pub fn may_hear_of(&self, db: usize, key: &[u8]) -> bool {
+        !self.is_confined()
+            || self.selectors().any(|selector| selector.databases.allow(db) && selector.keys.include(key))
     }
 
     /// Whether one selector allows a channel, or a pattern of channels.

@@ -4,6 +4,7 @@ mod acknowledgements;
 mod big_reads;
 mod cluster;
 mod conditions;
+mod databases;
 mod differential;
 mod differential_acl;
 mod differential_keys;

@@ -230,13 +230,64 @@ pub enum ChannelArgs {
     Patterns,
 }
 
-/// Where a command names the database that it writes to, besides the selected one.
+/// Which databases a command uses besides the selected one, or instead of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TargetDb {
-    /// After the key.
+pub enum NamedDbs {
+    /// Only the one in its argument.
+    FirstArgument,
+    /// Only those in its two arguments.
+    BothArguments,
+    /// It also writes to the one after the key.
     SecondArgument,
-    /// After the last `DB` option.
+    /// It also writes to the one after the last `DB` option.
     DbOption,
+    /// All of them.
+    All,
+}
+
+/// How a command chooses the keys whose names are its reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListsKeys {
+    /// By the pattern in its argument.
+    ByFirstArgument,
+    /// By the pattern after the last `MATCH` option, if there is one.
+    ByMatchOption,
+    /// By no pattern.
+    Unfiltered,
+}
+
+impl ListsKeys {
+    /// The pattern that all keys in the reply to this request match.
+    pub fn pattern<'a>(self, args: &'a Args<'a>) -> &'a [u8] {
+        let at = match self {
+            Self::ByFirstArgument => Some(1),
+            // The cursor comes first, and each option has one value.
+            Self::ByMatchOption => (3..args.len()).step_by(2).rfind(|at| args[at - 1].eq_ignore_ascii_case(b"match")),
+            Self::Unfiltered => None,
+        };
+        at.and_then(|at| args.get(at)).unwrap_or(b"*")
+    }
+}
+
+impl Spec {
+    /// The positions of the arguments that name a database.
+    pub fn database_arguments(&self, args: &Args) -> impl Iterator<Item = usize> {
+        let positions = match self.named_dbs {
+            Some(NamedDbs::FirstArgument) => 1..2,
+            Some(NamedDbs::BothArguments) => 1..3,
+            Some(NamedDbs::SecondArgument) => 2..3,
+            Some(NamedDbs::DbOption) => 4..args.len(),
+            Some(NamedDbs::All) | None => 0..0,
+        };
+        let needs_option = self.named_dbs == Some(NamedDbs::DbOption);
+        positions.filter(move |at| *at < args.len() && (!needs_option || args[at - 1].eq_ignore_ascii_case(b"db")))
+    }
+
+    /// The argument that names the database to which the request takes its key, if it has one.
+    pub fn target_database<'a>(&self, args: &'a Args<'a>) -> Option<&'a [u8]> {
+        let takes_key = matches!(self.named_dbs, Some(NamedDbs::SecondArgument | NamedDbs::DbOption));
+        if takes_key { args.get(self.database_arguments(args).last()?) } else { None }
+    }
 }
 
 /// Where a blocking command has its timeout.

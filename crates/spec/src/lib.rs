@@ -13,7 +13,9 @@ pub mod exec_conditions;
 pub mod request_keys;
 pub mod sort_options;
 
-pub use dispatch::{BeyondArity, ChannelArgs, KeyParser, NamedBy, Secrets, Shares, TargetDb, TimeoutArg, Unanswered};
+pub use dispatch::{
+    BeyondArity, ChannelArgs, KeyParser, ListsKeys, NamedBy, NamedDbs, Secrets, Shares, TimeoutArg, Unanswered,
+};
 
 use resp::Args;
 use std::iter::StepBy;
@@ -161,8 +163,10 @@ pub struct Spec {
     pub shares: Option<Shares>,
     /// Which of its arguments are channels.
     pub channels: Option<ChannelArgs>,
-    /// Where it names another database.
-    pub target_db: Option<TargetDb>,
+    /// Which databases it uses besides the selected one, or instead of it.
+    pub named_dbs: Option<NamedDbs>,
+    /// How it chooses the keys whose names are its reply.
+    pub lists_keys: Option<ListsKeys>,
     /// Where it has its timeout, if it can block.
     pub timeout: Option<TimeoutArg>,
     /// The parser that finds its keys, if `keys` is not enough.

@@ -292,6 +292,11 @@ pub struct Client {
 }
 
 impl Client {
+    /// Whether the client may be told that this key has changed.
+    pub(crate) fn may_hear_of(&self, users: &acl::Users, db: usize, key: &[u8]) -> bool {
+        !self.flags.any(ClientFlags::LIMITED) || users.get(self.user).may_hear_of(db, key)
+    }
+
     /// The class that limits and filters go by.
     pub fn class(&self) -> Class {
         if self.flags.any(ClientFlags::PRIMARY) {

@@ -5,8 +5,9 @@
 
 use crate::clients::long_values::SHARED_BYTES_MIN;
 use crate::clients::names::Names;
-use crate::clients::{ClientFlags, ClientKey, Clients};
+use crate::clients::{Client, ClientFlags, ClientKey, Clients};
 use crate::store::Store;
+use acl::Users;
 use base::glob::glob_matches;
 use indexmap::{IndexMap, IndexSet};
 use keyspace::LongString;
@@ -200,24 +201,37 @@ impl PubSub {
         }
     }
 
-    /// Publishes the events that the store has noted.
-    pub(crate) fn publish_events(&mut self, clients: &mut Clients, out: &mut Out, store: &mut Store) {
+    /// Publishes the events that the store has noted, to the subscribers whose users may hear of their keys.
+    pub(crate) fn publish_events(&mut self, clients: &mut Clients, out: &mut Out, store: &mut Store, users: &Users) {
         let classes = store.event_classes;
         for event in std::mem::take(&mut store.events) {
+            let may_hear = |client: &Client| client.may_hear_of(users, event.db, &event.key);
             if classes.any(Classes::KEYSPACE) {
                 let mut channel = format!("__keyspace@{}__:", event.db).into_bytes();
                 channel.extend_from_slice(&event.key);
-                self.publish(clients, out, &channel, event.name.as_bytes());
+                self.publish_to(may_hear, clients, out, &channel, event.name.as_bytes());
             }
             if classes.any(Classes::KEYEVENT) {
                 let channel = format!("__keyevent@{}__:{}", event.db, event.name);
-                self.publish(clients, out, channel.as_bytes(), &event.key);
+                self.publish_to(may_hear, clients, out, channel.as_bytes(), &event.key);
             }
         }
     }
 
     /// Delivers a message, and returns the number of clients that got it.
     pub fn publish(&self, clients: &mut Clients, out: &mut Out, channel: &[u8], payload: &[u8]) -> usize {
+        self.publish_to(|_| true, clients, out, channel, payload)
+    }
+
+    /// Delivers a message to the subscribers that `may_hear` accepts, and returns the number of all subscribers.
+    fn publish_to(
+        &self,
+        may_hear: impl Fn(&Client) -> bool + Copy,
+        clients: &mut Clients,
+        out: &mut Out,
+        channel: &[u8],
+        payload: &[u8],
+    ) -> usize {
         clients.sessions.subscribers.note_message(channel, false);
         // A replica runs each `PUBLISH` of its primary, and seldom has a subscriber.
         if self.channels.is_empty() && self.patterns.is_empty() {
@@ -227,11 +241,11 @@ impl PubSub {
         let mut receivers = 0;
         if let Some(to) = self.channels.get(channel) {
             receivers += to.len();
-            deliver(clients, out, to, &[b"message", channel, payload]);
+            deliver(clients, out, to, may_hear, &[b"message", channel, payload]);
         }
         for (pattern, to) in self.patterns.iter().filter(|(pattern, _)| glob_matches(pattern, channel, false)) {
             receivers += to.len();
-            deliver(clients, out, to, &[b"pmessage", pattern, channel, payload]);
+            deliver(clients, out, to, may_hear, &[b"pmessage", pattern, channel, payload]);
         }
         receivers
     }
@@ -246,12 +260,18 @@ impl PubSub {
     ) -> Option<(usize, usize)> {
         clients.sessions.subscribers.note_message(channel, true);
         let to = self.shard.get(channel)?;
-        Some((to.len(), deliver(clients, out, to, &[b"smessage", channel, payload])))
+        Some((to.len(), deliver(clients, out, to, |_| true, &[b"smessage", channel, payload])))
     }
 }
 
 /// Returns the length of the message, which is the same in both protocols.
-fn deliver(clients: &mut Clients, out: &mut Out, to: &IndexSet<ClientKey>, parts: &[&[u8]]) -> usize {
+fn deliver(
+    clients: &mut Clients,
+    out: &mut Out,
+    to: &IndexSet<ClientKey>,
+    may_hear: impl Fn(&Client) -> bool,
+    parts: &[&[u8]],
+) -> usize {
     let (payload, head) = parts.split_last().expect("a message has a payload");
     // A copy for each subscriber could take many times the server's memory in one command.
     let shared = (to.len() > 1 && payload.len() >= SHARED_BYTES_MIN).then(|| LongString::of(payload));
@@ -259,7 +279,7 @@ fn deliver(clients: &mut Clients, out: &mut Out, to: &IndexSet<ClientKey>, parts
     let mut encoded: [Option<Vec<u8>>; 2] = [None, None];
     let mut len = 0;
     for &key in to {
-        if !clients.admits_message(key) {
+        if !may_hear(&clients[key]) || !clients.admits_message(key) {
             continue;
         }
 

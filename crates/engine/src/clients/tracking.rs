@@ -216,12 +216,17 @@ impl Tracker<'_> {
     }
 
     /// At the end of a batch: one message a prefix for each client in broadcast mode.
-    pub fn broadcast_invalidations(&mut self) {
+    pub fn broadcast_invalidations(&mut self, users: &acl::Users) {
         for Prefix { clients, changed } in self.store.tracking.take_broadcasts() {
             for key in clients {
-                let noloop = self.clients.get(key).and_then(|c| c.tracking.as_ref()).is_some_and(|t| t.noloop);
-                let keys = changed.iter().filter(|(_, by)| !noloop || **by != Some(key));
-                let keys: Vec<&[u8]> = keys.map(|(name, _)| &**name).collect();
+                let Some(client) = self.clients.get(key) else { continue };
+                let noloop = client.tracking.as_ref().is_some_and(|interest| interest.noloop);
+                let told = changed
+                    .iter()
+                    .filter(|((name, db), by)| (!noloop || **by != Some(key)) && client.may_hear_of(users, *db, name));
+                let mut keys: Vec<&[u8]> = told.map(|((name, _), _)| &**name).collect();
+                // The same name may have changed in several databases.
+                keys.dedup();
                 if !keys.is_empty() {
                     self.invalidate(key, &Keys::These(&keys));
                 }

@@ -3,6 +3,7 @@
 use crate::clients::Kept;
 use crate::table::Command;
 use crate::table::request::RequestFlags;
+use spec::Flags;
 
 /// One queued command.
 #[derive(Clone, Debug)]
@@ -19,6 +20,7 @@ pub struct Queue {
     commands: Vec<Queued>,
     memory_bytes: usize,
     request_flags: RequestFlags,
+    selected_db: Option<usize>,
 }
 
 impl Queue {
@@ -26,7 +28,16 @@ impl Queue {
     pub fn push(&mut self, queued: Queued, request_flags: RequestFlags) {
         self.memory_bytes += queued.request.memory_bytes();
         self.request_flags = self.request_flags.and(request_flags);
+        if queued.command.flags.has(Flags::SELECTS_DB) {
+            let named = base::num::parse_i64(&queued.request.args()[1]).and_then(|db| usize::try_from(db).ok());
+            self.selected_db = named.or(self.selected_db);
+        }
         self.commands.push(queued);
+    }
+
+    /// The database that the last queued `SELECT` names.
+    pub fn selected_db(&self) -> Option<usize> {
+        self.selected_db
     }
 
     /// What the commands want together.

@@ -91,7 +91,9 @@ pub(crate) fn restrict_keys(core: &mut Core, request: &Request) {
     let checked = |key: &KeyUse| (&request.args[key.at], key.writes() || writes_as_reader);
     let sorts = matches!(spec.key_parser, Some(KeyParser::Sort | KeyParser::SortRo));
     let may_read_all = sorts && core.may_read_all_keys(request);
-    core.store.checked_keys = Some(CheckedKeys::new(spec.name, keys.iter().map(checked), may_read_all));
+    let databases =
+        request.for_acl(core.store.db, core.store.keyspace.databases()).databases().map(|(_, db)| db).collect();
+    core.store.checked_keys = Some(CheckedKeys::new(spec.name, keys.iter().map(checked), databases, may_read_all));
 }
 
 /// The handler has returned. A request whose keys are unknown must have failed, since limited users are refused it.

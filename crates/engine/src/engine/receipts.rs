@@ -106,7 +106,7 @@ impl Engine {
     pub fn read_again(&mut self, state: &State, args: &Args) -> Option<Out> {
         let command = self.core.resolve(args).ok().filter(|command| kind_of(command, args).is_read())?;
         let request = Request::new(command, args);
-        let is_allowed = self.core.check_rights(self.core.clients.current, &request).is_ok();
+        let is_allowed = self.core.check_rights_in(state.db, self.core.clients.current, &request).is_ok();
         let handler = self.handlers[usize::from(command.index)];
         if !is_allowed || !matches!(handler, Run::Data(Handler::Read(_) | Handler::ReadOrWait(_))) {
             return None;

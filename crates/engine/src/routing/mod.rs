@@ -14,7 +14,6 @@ mod routes;
 pub use routes::{Node, NodeIndex, Routes};
 
 use crate::clients::{ClientFlags, ClientKey, Clients};
-use crate::commands::options::is;
 use crate::error::{Error, Result};
 use crate::store::Store;
 use crate::table::Command;
@@ -25,7 +24,7 @@ use decision::{Detour, Presence, WhenDown, Wish, decide};
 use keyspace::{Order, slot_in};
 use options::Config;
 use resp::Args;
-use spec::{Flags, TargetDb};
+use spec::Flags;
 use std::sync::Arc;
 
 /// A payload of this size takes about a millisecond to decode.
@@ -204,13 +203,7 @@ impl Router<'_> {
         let mut first: Option<Box<[u8]>> = None;
         self.each_request(command, args, |command, args| {
             db = selected(command, args).unwrap_or(db);
-            let other_db = match command.spec.target_db {
-                Some(TargetDb::SecondArgument) => database(&args[2]),
-                Some(TargetDb::DbOption) => {
-                    (4..args.len()).rfind(|at| is(&args[at - 1], "DB")).and_then(|at| database(&args[at]))
-                }
-                None => None,
-            };
+            let other_db = command.spec.target_database(args).and_then(database);
             found.crosses_databases |= other_db.is_some_and(|other| other != db);
             if command.routed_by.names_keys() {
                 each_name(command, args, |key| {

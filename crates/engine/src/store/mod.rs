@@ -325,7 +325,7 @@ impl Store {
     pub fn hash(&self, key: &[u8]) -> u64 {
         #[cfg(debug_assertions)]
         if let Some(checked) = &self.checked_keys {
-            checked.assert_used(key);
+            checked.assert_used(self.db, key);
         }
         self.hint.hash(&self.keyspace, key)
     }
@@ -519,7 +519,7 @@ impl Store {
     pub fn kind_of(&self, db: usize, key: &[u8]) -> Option<KeyKind> {
         #[cfg(debug_assertions)]
         if let Some(checked) = &self.checked_keys {
-            checked.assert_used(key);
+            checked.assert_used(db, key);
         }
         self.keyspace.db(db).get(key).filter(|entry| !self.is_expired(*entry)).map(|entry| entry.value().kind())
     }
@@ -612,7 +612,7 @@ impl Store {
     fn insert_with_access(&mut self, entry: Entry, access: u32) {
         #[cfg(debug_assertions)]
         if let Some(checked) = &self.checked_keys {
-            checked.assert_written(entry.key());
+            checked.assert_written(self.db, entry.key());
         }
         entry.set_access(access);
         if self.wait_count > 0 {
@@ -672,7 +672,7 @@ impl Store {
     pub fn changed(&mut self, class: Classes, event: &'static str, key: &[u8], n: u64) {
         #[cfg(debug_assertions)]
         if let Some(checked) = &self.checked_keys {
-            checked.assert_written(key);
+            checked.assert_written(self.db, key);
         }
         self.fx.changed(n);
         self.touch(key);

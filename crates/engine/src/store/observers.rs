@@ -94,11 +94,11 @@ impl Store {
             self.news = true;
         }
         self.signal_change(db, key);
-        self.tell_trackers(key, by_command);
+        self.tell_trackers(db, key, by_command);
     }
 
-    fn tell_trackers(&mut self, key: &[u8], by_command: bool) {
-        self.news |= self.tracked && self.tracking.touched(key, by_command);
+    fn tell_trackers(&mut self, db: usize, key: &[u8], by_command: bool) {
+        self.news |= self.tracked && self.tracking.touched(db, key, by_command);
     }
 
     /// A key past its time is removed: nothing changes for those who watch it since it was past its time, or missing.
@@ -109,7 +109,7 @@ impl Store {
             self.news = true;
         }
         self.signal_change(db, key);
-        self.tell_trackers(key, false);
+        self.tell_trackers(db, key, false);
     }
 
     /// Tells all who watch a key of a database that is emptied or exchanged; `other` is what takes

@@ -2,7 +2,7 @@
 //!
 //! Readers are remembered by client ID, which is never given twice, so the table may name clients that have left. A sweep in the
 //! background removes them.
-//! Databases are not told apart, as in Redis.
+//! Databases are not told apart, as in Redis. Only a broadcast needs them, since it names keys that its client has not read.
 
 use super::ClientKey;
 use super::prefixes::Prefixes;
@@ -17,8 +17,8 @@ pub type Readers = IndexMap<Box<[u8]>, BTreeSet<u64>>;
 #[derive(Debug, Default)]
 pub(crate) struct Prefix {
     pub clients: BTreeSet<ClientKey>,
-    /// Keys changed in this batch, and who changed them last; nobody where it was time or memory.
-    pub changed: BTreeMap<Box<[u8]>, Option<ClientKey>>,
+    /// Keys changed in this batch with their databases, and who changed them last; nobody where it was time or memory.
+    pub changed: BTreeMap<(Box<[u8]>, usize), Option<ClientKey>>,
 }
 
 /// A key that changed: by the running command, or by time or for want of memory.
@@ -41,8 +41,8 @@ pub struct Tracking {
     changed_prefixes: BTreeSet<Box<[u8]>>,
     /// Keys changed in this step whose readers are to be told.
     stale: Vec<(Change, BTreeSet<u64>)>,
-    /// Keys changed in this step, where anybody is in broadcast mode.
-    changed: Vec<Change>,
+    /// Keys changed in this step, with their databases, where anybody is in broadcast mode.
+    changed: Vec<(Change, usize)>,
     /// Everything was changed in this step.
     flushed: bool,
     /// Tables that are no longer used, to be freed elsewhere.
@@ -61,7 +61,7 @@ impl Tracking {
     }
 
     /// A key has changed; whether anybody is to be told.
-    pub fn touched(&mut self, key: &[u8], by_command: bool) -> bool {
+    pub fn touched(&mut self, db: usize, key: &[u8], by_command: bool) -> bool {
         let mut told = false;
         if let Some((key, ids)) = self.readers.swap_remove_entry(key) {
             self.items -= ids.len();
@@ -69,7 +69,7 @@ impl Tracking {
             told = true;
         }
         if self.prefixes.longest_of(key).is_some() {
-            self.changed.push((key.into(), by_command));
+            self.changed.push(((key.into(), by_command), db));
             told = true;
         }
         told
@@ -156,11 +156,11 @@ impl Tracking {
 
     /// Adds the keys that the last step has changed to the broadcasts of this batch. `writer` has run the step.
     pub(crate) fn collect_broadcasts(&mut self, writer: Option<ClientKey>) {
-        for (key, by_command) in std::mem::take(&mut self.changed) {
+        for ((key, by_command), db) in std::mem::take(&mut self.changed) {
             let names: Vec<Box<[u8]>> = self.prefixes.all_of(&key).map(Into::into).collect();
             for name in names {
                 let prefix = self.prefixes.get_mut(&name).expect("it was just found");
-                prefix.changed.insert(key.clone(), writer.filter(|_| by_command));
+                prefix.changed.insert((key.clone(), db), writer.filter(|_| by_command));
                 self.changed_prefixes.insert(name);
             }
         }

@@ -42,10 +42,10 @@ impl<'a> Request<'a> {
         self.keys.get(self.command.spec, self.args)
     }
 
-    /// The request as the ACL checks it.
+    /// The request as the ACL checks it, if it runs in the database `db` of a server that has `db_count`.
     #[inline]
-    pub fn for_acl(&self) -> acl::Request<'_> {
-        acl::Request { spec: self.command.spec, args: self.args, keys: &self.keys }
+    pub fn for_acl(&self, db: usize, db_count: usize) -> acl::Request<'_> {
+        acl::Request { spec: self.command.spec, args: self.args, keys: &self.keys, db, db_count }
     }
 }
 

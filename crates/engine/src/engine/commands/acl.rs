@@ -92,7 +92,9 @@ fn getuser(core: &mut Core, a: &Args) -> Result {
         return Ok(());
     };
     let user = acl.users.get(id);
-    out.map(6);
+    // Only a user with a rule for databases gets Valkey's field, since some clients of Redis read the fields by position.
+    let has_databases = user.is_confined();
+    out.map(6 + usize::from(has_databases));
     out.bulk(b"flags");
     let flags = user.flags();
     out.set(flags.len());
@@ -101,18 +103,18 @@ fn getuser(core: &mut Core, a: &Args) -> Result {
     let hashes = user.password_hashes();
     out.array(hashes.len());
     hashes.for_each(|hash| out.bulk(hash.as_bytes()));
-    selector(out, user.root());
+    selector(out, user.root(), has_databases);
     out.bulk(b"selectors");
     out.array(user.further_selectors().len());
     for further in user.further_selectors() {
-        out.map(3);
-        selector(out, further);
+        out.map(3 + usize::from(has_databases));
+        selector(out, further, has_databases);
     }
     Ok(())
 }
 
-/// What a selector allows, as three pairs of a map.
-fn selector(out: &mut Out, selector: &Selector) {
+/// What a selector allows, as pairs of a map.
+fn selector(out: &mut Out, selector: &Selector, has_databases: bool) {
     let mut field = |name: &[u8], describe: &dyn Fn(&mut Vec<u8>)| {
         let mut text = Vec::new();
         describe(&mut text);
@@ -122,6 +124,9 @@ fn selector(out: &mut Out, selector: &Selector) {
     field(b"commands", &|text| selector.commands.describe(text));
     field(b"keys", &|text| selector.keys.describe(text));
     field(b"channels", &|text| selector.channels.describe(text));
+    if has_databases {
+        field(b"databases", &|text| selector.databases.describe(text));
+    }
 }
 
 fn list(core: &mut Core, _: &Args) -> Result {
@@ -157,7 +162,7 @@ fn dryrun(core: &mut Core, a: &Args) -> Result {
     if !command.spec.accepts_length_of(&request) {
         return Err(Error::arity(command.spec.name));
     }
-    match core.check_rights_of_user(core.acl.users.get(user), &Request::new(command, &request)) {
+    match core.check_rights_of_user(core.acl.users.get(user), core.store.db, &Request::new(command, &request)) {
         // A request whose keys cannot be found fails for its syntax, whoever sends it.
         Ok(()) | Err(Denial::UnknownKeys) => core.out.ok(),
         Err(denial) => core.out.bulk(&permissions::full_text(denial, &a[2], command, &request)),

@@ -24,11 +24,12 @@ impl Core {
         names_option && self.config.group.is_set() && self.may_hear_all_events(user)
     }
 
-    /// Events show the names of all keys, so they must be no news to the user.
+    /// Events show the names of all keys in the user's databases, so they must be no news to the user.
     fn may_hear_all_events(&self, user: &User) -> bool {
         let subscription = Kept::of_words([&b"psubscribe"[..], b"*"].into_iter());
         let args = subscription.args();
-        self.table.resolve(&args).is_ok_and(|command| user.may_read_all_keys(&Request::new(command, &args).for_acl()))
+        let may_hear = |command| user.may_read_all_keys(&Request::new(command, &args).for_acl(0, 1));
+        self.table.resolve(&args).is_ok_and(may_hear)
     }
 
     /// Whether the running client has got to `CONFIG SET` only by that exception.

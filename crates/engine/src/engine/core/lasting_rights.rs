@@ -31,7 +31,7 @@ impl Core {
         let may = |words: &[&[u8]]| self.client_may_send(key, words.iter().copied());
 
         let keeps_subscriptions = client.subscriptions.iter().all(|(kind, name)| may(&[commands_of(kind).0, name]));
-        let keeps_watches = client.watched.iter().all(|watched| may(&[b"watch", &watched.key]));
+        let keeps_watches = client.watched.iter().all(|watched| self.may_watch(key, watched.db, &watched.key));
         let keeps_monitor = !has(ClientFlags::MONITOR) || may(&[b"monitor"]);
         let keeps_tracking = !has(ClientFlags::TRACKING) || may(&[b"client", b"tracking", b"on"]);
         let keeps_stream = client.class() != Class::Replica || may(&[b"psync", b"?", b"-1"]) || may(&[b"sync"]);

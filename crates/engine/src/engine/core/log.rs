@@ -46,7 +46,7 @@ impl Core {
         }
 
         self.tracker().tell_tracking();
-        self.pubsub.publish_events(&mut self.clients, &mut self.out, &mut self.store);
+        self.pubsub.publish_events(&mut self.clients, &mut self.out, &mut self.store, &self.acl.users);
         self.review_budget();
         // What this took is not the next command's time.
         self.clock.restart_tick();

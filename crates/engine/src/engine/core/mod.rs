@@ -322,7 +322,8 @@ impl Core {
     #[inline]
     pub fn broadcast_invalidations(&mut self) {
         if self.store.tracking.has_broadcasts() && !self.script_suspended() {
-            self.tracker().broadcast_invalidations();
+            let mut tracker = Tracker { store: &mut self.store, clients: &mut self.clients, out: &mut self.out };
+            tracker.broadcast_invalidations(&self.acl.users);
         }
     }
 

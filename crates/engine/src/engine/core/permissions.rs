@@ -79,7 +79,13 @@ fn text_of(denial: Denial, user: &[u8], command: &Command) -> Error {
             "NOPERM The keys of this '{}' command cannot be checked, because its arguments are malformed",
             command.spec.name
         )),
+        Denial::ForeignKeys => Error::new(format!(
+            "NOPERM This '{}' command could list keys that the user may not access. Use KEYS or SCAN with a pattern \
+             that begins with the user's prefix",
+            command.spec.name
+        )),
         Denial::Channel(_) => Error::fixed("NOPERM No permissions to access a channel"),
+        Denial::Database(_) => Error::fixed("NOPERM No permissions to access database"),
         Denial::NoUser => Error::fixed("NOPERM This connection is not logged in, or its user has been deleted"),
     }
 }
@@ -87,7 +93,12 @@ fn text_of(denial: Denial, user: &[u8], command: &Command) -> Error {
 /// What `ACL DRYRUN` says of a refusal: with the key or the channel.
 pub(crate) fn full_text(denial: Denial, user: &[u8], command: &Command, args: &Args) -> Vec<u8> {
     let (what, object, kind): (_, &[u8], _) = match denial {
-        Denial::Command | Denial::UnknownKeys | Denial::NoUser => ("run", command.spec.name.as_bytes(), "command"),
+        Denial::Command | Denial::UnknownKeys | Denial::ForeignKeys | Denial::NoUser => {
+            ("run", command.spec.name.as_bytes(), "command")
+        }
+        Denial::Database(at) => {
+            return [b"User ", user, b" has no permissions to access database ", &args[at]].concat();
+        }
         Denial::Key(at) => ("access", up_to_zero(&args[at]), "key"),
         Denial::Channel(at) => ("access", up_to_zero(&args[at]), "channel"),
     };
@@ -95,11 +106,11 @@ pub(crate) fn full_text(denial: Denial, user: &[u8], command: &Command, args: &A
     [b"User ", user, before.as_bytes(), object, after.as_bytes()].concat()
 }
 
-/// Whether a user's rules allow the request on this line, whose words are separated by spaces.
+/// Whether a user's rules allow the request on this line, whose words are separated by spaces. The request uses no data.
 pub(crate) fn user_may_run(table: &'static CommandTable, user: &User, line: &str) -> bool {
     let request = Kept::of_words(line.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter());
     let args = request.args();
-    table.resolve(&args).is_ok_and(|command| user.check(&Request::new(command, &args).for_acl()).is_ok())
+    table.resolve(&args).is_ok_and(|command| user.check(&Request::new(command, &args).for_acl(0, 1)).is_ok())
 }
 
 /// Whether a user may name another primary for a server.
@@ -111,8 +122,28 @@ impl Core {
     /// Whether a client's user may run this request. Clients of a user who may do everything are not looked at, nor is the link to our primary.
     ///
     /// # Errors
-    /// What it may not: the command, a key or a channel.
+    /// What it may not: the command, a database, a key or a channel.
+    #[inline]
     pub fn check_rights(&self, client: ClientKey, request: &Request) -> Result<(), Denial> {
+        self.check_rights_in(self.database_for(client, request.command), client, request)
+    }
+
+    /// The database in which a client's next request would run.
+    #[inline]
+    fn database_for(&self, key: ClientKey, command: &Command) -> usize {
+        let client = &self.clients[key];
+        let selected = if key == self.clients.current { self.store.db } else { client.db };
+        match client.queued.selected_db() {
+            Some(queued) if !command.flags.has(Flags::IN_MULTI) => queued,
+            Some(_) | None => selected,
+        }
+    }
+
+    /// Like [`Core::check_rights`], for a request in this database.
+    ///
+    /// # Errors
+    /// What the client may not use.
+    pub(crate) fn check_rights_in(&self, db: usize, client: ClientKey, request: &Request) -> Result<(), Denial> {
         let client = &self.clients[client];
         // A transaction or a script can outlast its client's login.
         let lacks_login = !client.authenticated && !request.command.flags.has(Flags::NO_AUTH);
@@ -122,15 +153,15 @@ impl Core {
         if !client.flags.any(ClientFlags::LIMITED) {
             return Ok(());
         }
-        self.check_rights_of_user(self.acl.users.get(client.user), request)
+        self.check_rights_of_user(self.acl.users.get(client.user), db, request)
     }
 
-    /// Whether a user may run this request.
+    /// Whether a user may run this request in this database.
     ///
     /// # Errors
-    /// What the user may not use: the command, a key or a channel.
-    pub(crate) fn check_rights_of_user(&self, user: &User, request: &Request) -> Result<(), Denial> {
-        match user.check(&request.for_acl()) {
+    /// What the user may not use: the command, a database, a key or a channel.
+    pub(crate) fn check_rights_of_user(&self, user: &User, db: usize, request: &Request) -> Result<(), Denial> {
+        match user.check(&request.for_acl(db, self.store.keyspace.databases())) {
             Err(Denial::Command) if self.is_request_for_events(user, request) => {}
             verdict => verdict?,
         }
@@ -145,9 +176,9 @@ impl Core {
 
     /// Whether the running client may also read keys that the request does not name, as SORT does for BY and GET.
     pub fn may_read_all_keys(&self, request: &Request) -> bool {
+        let request = request.for_acl(self.store.db, self.store.keyspace.databases());
         self.clients.caller().is_none_or(|client| {
-            !client.flags.any(ClientFlags::LIMITED)
-                || self.acl.users.get(client.user).may_read_all_keys(&request.for_acl())
+            !client.flags.any(ClientFlags::LIMITED) || self.acl.users.get(client.user).may_read_all_keys(&request)
         })
     }
 
@@ -181,13 +212,23 @@ impl Core {
         self.table.resolve(&args).is_ok_and(|command| self.check_rights(client, &Request::new(command, &args)).is_ok())
     }
 
+    /// Whether a client may watch this key of this database.
+    pub(crate) fn may_watch(&self, client: ClientKey, db: usize, key: &[u8]) -> bool {
+        let request = Kept::of_words([b"watch", key].into_iter());
+        let args = request.args();
+        let is_allowed = |command| self.check_rights_in(db, client, &Request::new(command, &args)).is_ok();
+        self.table.resolve(&args).is_ok_and(is_allowed)
+    }
+
     /// Notes that a request of the running client, or of its script, is refused, and gives the error for it.
     pub fn refuse_right(&mut self, request: &Request, denial: Denial) -> Error {
         let &Request { command, args, .. } = request;
         let user = self.acl.users.name(self.clients.client().user).to_vec();
         let object = match denial {
-            Denial::Command | Denial::UnknownKeys | Denial::NoUser => command.spec.name.as_bytes(),
-            Denial::Key(at) | Denial::Channel(at) => &args[at],
+            Denial::Command | Denial::UnknownKeys | Denial::ForeignKeys | Denial::NoUser | Denial::Database(0) => {
+                command.spec.name.as_bytes()
+            }
+            Denial::Database(at) | Denial::Key(at) | Denial::Channel(at) => &args[at],
         };
         let error = text_of(denial, &user, command);
         // Such a client only holds the place of the default user, who has been refused nothing.
@@ -217,7 +258,8 @@ impl Core {
         self.refuse_right(request, denial);
         let reason = match denial {
             Denial::Command => "no permission to execute the command or subcommand",
-            Denial::Key(_) | Denial::UnknownKeys => "no permission to touch the specified keys",
+            Denial::Key(_) | Denial::UnknownKeys | Denial::ForeignKeys => "no permission to touch the specified keys",
+            Denial::Database(_) => "no permission to access the database",
             Denial::NoUser => "the connection is not logged in, or its user has been deleted",
             Denial::Channel(_) => "no permission to access one of the channels used as arguments",
         };

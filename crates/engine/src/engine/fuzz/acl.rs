@@ -9,8 +9,17 @@ use acl::{User, Users, file};
 use options::{Config, rewrite_users};
 
 /// Requests that are tried with each user.
-const REQUESTS: &[&str] =
-    &["GET a", "SET a 1 GET", "SORT a BY b* STORE c", "CONFIG GET x", "SELECT 0", "PSUBSCRIBE a*", "PUBLISH a b"];
+const REQUESTS: &[&str] = &[
+    "GET a",
+    "SET a 1 GET",
+    "SORT a BY b* STORE c",
+    "CONFIG GET x",
+    "SELECT 0",
+    "COPY a b DB 2",
+    "SCAN 0 MATCH a*",
+    "PSUBSCRIBE a*",
+    "PUBLISH a b",
+];
 
 /// The entry of the fuzz target `acl`.
 pub fn fuzz_acl(data: &[u8]) {
@@ -36,9 +45,9 @@ pub fn fuzz_acl(data: &[u8]) {
         let command = server_commands().resolve(&request.args()).expect("these are requests");
         let args = request.args();
         let request = Request::new(command, &args);
-        let result = user.check(&request.for_acl());
+        let result = user.check(&request.for_acl(1, 16));
         assert!(result.is_ok() || !user.is_unlimited(), "{line} is refused to a user who may do everything");
-        assert!(result.is_ok() || !user.may_read_all_keys(&request.for_acl()), "{line}");
+        assert!(result.is_ok() || !user.may_read_all_keys(&request.for_acl(1, 16)), "{line}");
     }
     let mut users = Users::new(User::all_powerful());
     users.set(name, user);

@@ -23,7 +23,7 @@ const BOUNDS: &str = "- + - + [a (a [m1 (m1 [m5 (z -inf +inf 0 -1 1 5 100 (1 (5 
 const IDS: &str = "* * > > $ - + 0 0-0 1-1 2-0 2 3-0 3-* 5-1 (1-1 18446744073709551615-18446744073709551615";
 const RULES: &str = "on off nopass >p <p resetpass reset ~* ~k* %R~m* %W~* allkeys resetkeys &* &m0 resetchannels +@all -@all \
     +@read -@write -get +set +select|0 +client|id -client|kill (~k*%20+get) (+@all ~*) clearselectors #a^64 !a^64 \
-    allchannels allcommands nocommands sanitize-payload skip-sanitize-payload";
+    db=0 db=1 db=0,1 alldbs resetdbs allchannels allcommands nocommands sanitize-payload skip-sanitize-payload";
 const ALL: &[&str] = &[KEYS, SMALL, INTEGERS, INTEGERS, DOUBLES, TIMES, ELEMENTS, PATTERNS, BOUNDS, IDS, RULES];
 
 /// Vocabularies of string arguments, by the arguments' names.

@@ -95,7 +95,8 @@ pub fn read_locally(
 ) -> Result<(), Reason> {
     let command = core.table.resolve(args).map_err(|_| Reason::Command)?;
     let request = Request::new(command, args);
-    let is_allowed = |user: &User| user.is_unlimited() || user.check(&request.for_acl()).is_ok();
+    let for_acl = request.for_acl(state.db, core.store.keyspace.databases());
+    let is_allowed = |user: &User| user.is_unlimited() || user.check(&for_acl).is_ok();
     // The primary words the refusal, and notes it in its `ACL LOG`.
     if !is_vouched_for && !shared_user(core, sharing, &state.login).is_some_and(is_allowed) {
         return Err(Reason::Users);

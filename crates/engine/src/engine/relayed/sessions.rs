@@ -132,9 +132,8 @@ fn restore_watches(core: &mut Core, watches: Option<Watches>) {
 
 fn can_watch_again(core: &Core, WatchedKey { db, name, was_there }: &WatchedKey) -> bool {
     let may_select = *db == core.store.db || core.may_run(&["select", &db.to_string()]);
-    let may_watch = core.clients.client().authenticated
-        && may_select
-        && core.client_may_send(core.clients.current, [b"watch", &name[..]].into_iter());
+    let may_watch =
+        core.clients.client().authenticated && may_select && core.may_watch(core.clients.current, *db, name);
 
     // Neither an expiry nor a change behind a deviation need be in the stream.
     may_watch

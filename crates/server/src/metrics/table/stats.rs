@@ -138,6 +138,8 @@ pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
             Counter "redis_acl_access_denied_key_total": "Requests denied for a key.";
         "acl_access_denied_channel" => e.acl().log.count(Reason::Channel),
             Counter "redis_acl_access_denied_channel_total": "Requests denied for a channel.";
+        "acl_access_denied_db" => e.acl().log.count(Reason::Database),
+            Counter "redis_acl_access_denied_db_total": "Requests denied for a database.";
     );
     if e.config().group.is_set() {
         rows!(out,

@@ -7,7 +7,7 @@ use client::waiting::poll_within;
 use client::{Connection, Failure, Refusal};
 use resp::{Args, Limits, RequestParser, Status};
 use spec::request_keys::KeyCache;
-use spec::{SPECS, Spec, TargetDb};
+use spec::{SPECS, Spec};
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
@@ -77,13 +77,7 @@ fn note(args: &Args, db: &mut u32, events: &Events) -> Option<()> {
     if !spec.arity_fits(args.len()) {
         return None;
     }
-    let other_db = match spec.target_db {
-        Some(TargetDb::SecondArgument) => args.get(2),
-        Some(TargetDb::DbOption) => {
-            (4..args.len()).rfind(|at| args[at - 1].eq_ignore_ascii_case(b"db")).and_then(|at| args.get(at))
-        }
-        None => None,
-    };
+    let other_db = spec.target_database(args);
     let (cache, databases) = (KeyCache::default(), [Some(*db), other_db.and_then(number)]);
     let keys = cache.get(spec, args).ok()?;
     for key in keys {
