@@ -315,6 +315,21 @@ tests:
   - interval: 1m
     input_series:
       - *target
+      - {series: 'rekindle_revoked_connections{group="healthy",instance="healthy"}', values: 0x17 1 0x20}
+      - {series: 'rekindle_refused_proxies{group="healthy",instance="healthy"}', values: 0x40}
+      - {series: 'rekindle_revoked_connections{group="sick",instance="sick"}', values: 3x20 0x20}
+      - {series: 'rekindle_refused_proxies{group="sick",instance="sick"}', values: 0x20 1x20}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleLoginRevoked",group="sick"}', value: 1}]
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="RekindleLoginRevoked",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - *target
       - {series: 'rekindle_proxies_closed_clients_total{group="healthy",instance="healthy",reason="state"}', values: 3x40}
       - {series: 'rekindle_proxies_closed_clients_total{group="healthy",instance="healthy",reason="refused"}', values: 0+1x40}
       - {series: 'rekindle_proxies_closed_clients_total{group="sick",instance="sick",reason="state"}', values: 0x15 1x25}

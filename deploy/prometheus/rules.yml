@@ -168,6 +168,14 @@ groups:
           summary: "{{ $value }} proxies of the group {{ $labels.group }} cannot reach {{ $labels.machine }}"
           description: Their applications would stop if that machine became the primary. `rekindle group` names the proxies. Open the machine's port to them.
 
+      - alert: RekindleLoginRevoked
+        expr: max by (group) (rekindle_revoked_connections + rekindle_refused_proxies) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients or proxies of the group {{ $labels.group }} use a password that has been removed"
+          description: The next failover cuts them off. `rekindle group` names them. Give them the present password, and reconnect them.
+
       # The reason `refused` includes the clients that `timeout` or `CLIENT KILL` has closed on purpose.
       - alert: RekindleSessionsClosed
         expr: sum by (group, reason) (increase(rekindle_proxies_closed_clients_total{reason!="refused"}[15m])) > 0 or sum by (group, reason) (increase(rekindle_relay_closed_clients_total{reason!="refused"}[15m])) > 0

@@ -31,7 +31,7 @@ mod user;
 mod users;
 
 pub use commands::CommandSet;
-pub use passwords::{Hash as PasswordHash, hash_of as hash_password};
+pub use passwords::{Hash as PasswordHash, hash_of as hash_password, hex as hash_in_hex};
 pub use rights::Right;
 pub use selector::Selector;
 pub use user::User;

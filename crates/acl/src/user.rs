@@ -129,6 +129,11 @@ impl User {
         self.enabled && (self.open || fits)
     }
 
+    /// Whether the password with this hash is one of the user's, even if the user is off.
+    pub fn has_password(&self, hash: &Hash) -> bool {
+        self.passwords.fit(hash)
+    }
+
     /// Whether every request is allowed.
     pub fn is_unlimited(&self) -> bool {
         self.selectors().any(Selector::is_unlimited)

@@ -13,6 +13,11 @@ pub fn is_long(name: &str) -> bool {
     name.len() > NAME_BYTES_MAX
 }
 
+/// A client's `IP:PORT` without the port.
+pub fn ip_of(addr: &str) -> &str {
+    addr.rsplit_once(':').map_or(addr, |(ip, _)| ip).trim_matches(['[', ']'])
+}
+
 /// Whether a client's address is this machine's loopback or a Unix socket.
 pub fn is_local_client(addr: &str) -> bool {
     let Some((ip, port)) = addr.rsplit_once(':') else { return false };

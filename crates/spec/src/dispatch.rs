@@ -53,6 +53,8 @@ impl Flags {
     pub const IN_IMPORT: Self = Self(1 << 44);
     /// The command is a control message of a slot import, and is not propagated as imported data.
     pub const CONTROLS_IMPORT: Self = Self(1 << 45);
+    /// `rekindle proxy` sends the command right behind its login, so a refusal shows that a proxy is locked out.
+    pub const OF_PROXY: Self = Self(1 << 46);
     /// The command counts as a change even if it leaves the data as it was, as in Redis.
     pub const ALWAYS_DIRTY: Self = Self(1 << 47);
     /// The command starts at the back of a list or sorted set. Only prefetching uses this, so a mistake costs only time.

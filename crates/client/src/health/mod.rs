@@ -9,6 +9,7 @@ mod capacity;
 mod cluster;
 mod cure;
 mod findings;
+mod logins;
 mod machines;
 mod nodes;
 mod outsiders;
@@ -141,6 +142,7 @@ impl Health {
         sentinels::examine(topology, &mut found);
         sharing::examine(topology, drifts, &mut found);
         shard_users::examine(topology, &set_up.shard_users, &mut found);
+        logins::examine(topology, &mut found);
         machines::examine(topology, &groups, &mut found);
         let weaker_promises = settings::examine(topology, &mut found);
         set_up::examine(topology, &groups, set_up, &mut found);

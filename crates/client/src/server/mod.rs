@@ -4,6 +4,7 @@
 //! No input makes the parser panic. Texts come from another machine: escape them for the place where they are shown.
 
 mod intake;
+mod logins;
 mod proxies;
 mod quorum;
 mod replication;
@@ -14,6 +15,7 @@ mod sighting;
 mod unshardable;
 
 pub use intake::{FileLoad, Intake, Pass};
+pub use logins::{FailingLogins, RevokedLogins};
 pub use proxies::CutOffProxies;
 pub use quorum::{
     Ailment, Denial, Lead, ListedVoter, Miss, Quorum, QuorumState, ReportedDoubt, Sites, StandbySite, ZoneLoss,
@@ -116,6 +118,8 @@ pub struct Server {
     pub proxies: Option<u64>,
     /// The running machines that some of those say they cannot reach.
     pub cut_off_proxies: Vec<CutOffProxies>,
+    /// Its clients and proxies whose logins no longer work.
+    pub failing_logins: FailingLogins,
     /// The option `archive-expected`.
     pub expects_archive: bool,
     /// Whether the option `migration-lock` is `yes`. `None` if the server does not have it.
@@ -230,6 +234,7 @@ impl Server {
             has_archiver: info.count("connected_archivers") > 0,
             proxies: info.get("connected_proxies").parse().ok(),
             cut_off_proxies: CutOffProxies::all_in(info),
+            failing_logins: FailingLogins::of(info),
             expects_archive: info.is_on("archive_expected"),
             has_migration_lock: info.flag("group_migration_lock"),
             has_restore_lock: info.is_on("restore_unfinished"),

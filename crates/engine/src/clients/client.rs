@@ -287,11 +287,18 @@ pub struct Client {
     pub in_dirty_list: bool,
     /// It has got a message, which can tell of another client's write. The server resets this for its commit gate.
     pub has_new_message: bool,
+    /// What a proxy says of itself, if this is the connection on which it asks for the primary.
+    pub proxy: Option<Box<relay::proxy::Profile>>,
     /// What moves with a client of `primary-port`.
     pub(crate) session: Option<Box<crate::clients::sessions::Session>>,
 }
 
 impl Client {
+    /// The peer's address without its port.
+    pub fn ip(&self) -> &str {
+        base::host::ip_of(&self.addr)
+    }
+
     /// Whether the client may be told that this key has changed.
     pub(crate) fn may_hear_of(&self, users: &acl::Users, db: usize, key: &[u8]) -> bool {
         !self.flags.any(ClientFlags::LIMITED) || users.get(self.user).may_hear_of(db, key)
@@ -370,6 +377,7 @@ impl Client {
             transit: crate::clients::transit::Share::default(),
             in_dirty_list: false,
             has_new_message: false,
+            proxy: None,
             session: None,
         }
     }

@@ -170,6 +170,9 @@ impl Engine {
         client.traffic.commands += 1;
         if !client.authenticated && !command.flags.has(Flags::NO_AUTH) {
             footprints::note_diverted(&mut self.core.store, &self.core.clients, command);
+            if command.flags.has(Flags::OF_PROXY) {
+                self.core.note_refused_proxy();
+            }
             return self.refuse(Some(command), error::NO_AUTH);
         }
 

@@ -24,5 +24,5 @@ pub(crate) mod watch;
 pub use crate::api::epochs::{BadLine, Epochs};
 pub use crate::proxy::finder::{Memory, Search};
 pub use crate::proxy::lingering::Lingering;
-pub use crate::wire::question::{Question, SESSION, TRUNK, WHERE};
+pub use crate::wire::question::{Profile, Question, SESSION, TRUNK, WHERE};
 pub use crate::wire::whereabouts::{MACHINES_MAX, NO_PROXY, Part, Whereabouts};

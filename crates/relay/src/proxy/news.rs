@@ -2,7 +2,7 @@
 
 use crate::proxy::fences::Fences;
 use crate::wire::closure::Closure;
-use crate::wire::question::Question;
+use crate::wire::question::{Profile, Question};
 use alloc::vec::Vec;
 use base::HostPort;
 
@@ -21,6 +21,8 @@ pub struct News {
     /// The proxy's [`Counts::left_in_doubt`](crate::Counts::left_in_doubt), and as much of it as is confirmed.
     pub left_in_doubt: u64,
     confirmed_in_doubt: u64,
+    /// How many clients the proxy has.
+    pub clients: u32,
 }
 
 impl News {
@@ -32,6 +34,7 @@ impl News {
             unreachable: self.unreachable.clone(),
             closed: core::array::from_fn(|at| untold(self.closed[at], self.confirmed[at])),
             left_in_doubt: untold(self.left_in_doubt, self.confirmed_in_doubt),
+            profile: Profile { version: env!("CARGO_PKG_VERSION").into(), clients: self.clients },
         }
     }
 

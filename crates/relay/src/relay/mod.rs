@@ -553,6 +553,7 @@ impl Relay {
         if self.finder.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
             self.finder.news.closed = self.counters.counts.closed;
             self.finder.news.left_in_doubt = self.abandoned_writes.count();
+            self.finder.news.clients = self.counters.counts.sessions.try_into().unwrap_or(u32::MAX);
             self.finder.check(now_ms, &self.settings, &mut self.actions);
         }
 

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   CLIENT RELAY where 1 [fence TAG …] [unreachable HOST:PORT …] [closed REASON:COUNT …] [left-in-doubt COUNT]
+//!                        [version VERSION clients COUNT]
 //! ```
 
 use crate::wire::closure::Closure;
@@ -16,6 +17,19 @@ const FENCE: &str = "fence";
 const UNREACHABLE: &str = "unreachable";
 const CLOSED: &str = "closed";
 const LEFT_IN_DOUBT: &str = "left-in-doubt";
+const VERSION: &str = "version";
+const CLIENTS: &str = "clients";
+/// A longer version is skipped, since the primary keeps it.
+const VERSION_BYTES_MAX: usize = 32;
+
+/// What a proxy says of itself, for the operator.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Profile {
+    /// Its release. This is empty if the proxy has not told it.
+    pub version: String,
+    /// How many clients it has.
+    pub clients: u32,
+}
 
 /// What a proxy tells its primary. Any answer confirms it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,6 +42,8 @@ pub struct Question {
     pub closed: [u32; Closure::ALL.len()],
     /// The clients that have left since then while their write was in doubt.
     pub left_in_doubt: u32,
+    /// The proxy's release and the number of its clients.
+    pub profile: Profile,
 }
 
 impl Question {
@@ -43,6 +59,9 @@ impl Question {
         }
         if self.left_in_doubt > 0 {
             pairs.push((LEFT_IN_DOUBT, format!("{}", self.left_in_doubt)));
+        }
+        if !self.profile.version.is_empty() {
+            pairs.extend([(VERSION, self.profile.version.clone()), (CLIENTS, format!("{}", self.profile.clients))]);
         }
 
         let mut words = alloc::vec!["CLIENT", "RELAY", WHERE, "1"];
@@ -73,13 +92,25 @@ impl Question {
             {
                 question.closed[closure as usize] = count;
             } else if is(LEFT_IN_DOUBT)
-                && let Some(count) = value.and_then(|value| core::str::from_utf8(value).ok()?.parse().ok())
+                && let Some(count) = value.and_then(number)
             {
                 question.left_in_doubt = count;
+            } else if is(CLIENTS)
+                && let Some(count) = value.and_then(number)
+            {
+                question.profile.clients = count;
+            } else if is(VERSION)
+                && let Some(version) = value.filter(|value| value.len() <= VERSION_BYTES_MAX && is_word(value))
+            {
+                question.profile.version = String::from_utf8_lossy(version).into_owned();
             }
         }
         Some(question)
     }
+}
+
+fn number(value: &[u8]) -> Option<u32> {
+    core::str::from_utf8(value).ok()?.parse().ok()
 }
 
 fn name_and_number<N: core::str::FromStr>(value: &[u8]) -> Option<(&str, N)> {

@@ -1,7 +1,7 @@
 //! QUORUM, REPLCONF quorum, FAILOVER SITE and REPLICAOF NO ONE FORCE: passes what other members and operators ask of the commit quorum to the member.
 
 use super::replication::current;
-use crate::dispatch::accept::{ip_of, seen_ip};
+use crate::dispatch::accept::seen_ip;
 use crate::os::log::log;
 use crate::services::Services;
 use engine::clients::ClientFlags;
@@ -119,7 +119,7 @@ pub fn switch(services: &mut Services, e: &mut Engine, site: &[u8]) -> Result {
 pub fn introduce(services: &mut Services, e: &mut Engine, state: &[u8]) -> Result {
     let client = current(e);
     let seen_ip = seen_ip(e);
-    let own_ip = ip_of(&e.core.client().laddr);
+    let own_ip = base::host::ip_of(&e.core.client().laddr).to_owned();
     let from = Introduction { state, seen_ip: &seen_ip, own_ip: &own_ip, has_right: check_and_mark_voter(e) };
     let answer = services.membership.change(e, |member, now| member.introduce(now, client, from));
     e.core.out().simple(&answer.map_err(|error| Error::new(error.to_string()))?);

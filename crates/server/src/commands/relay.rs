@@ -54,6 +54,7 @@ pub fn serve_proxy(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
 fn take_news(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let mut question = proxy::Question::parse(a.iter_from(4)).ok_or(error::SYNTAX)?;
     let tags = std::mem::take(&mut question.fences);
+    *e.core.client().proxy.get_or_insert_default().as_mut() = std::mem::take(&mut question.profile);
     services.relay.proxies.note(e, question);
 
     let now_ms = e.core.steady_ms();

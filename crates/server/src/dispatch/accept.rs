@@ -134,12 +134,7 @@ fn make_room(engine: &mut Engine, connections: &Connections, reserve: &mut Reser
 
 /// The current client's IP address.
 pub fn seen_ip(e: &Engine) -> String {
-    ip_of(&e.clients()[e.core.current()].addr)
-}
-
-/// The IP address of `ip:port`.
-pub fn ip_of(addr: &str) -> String {
-    addr.rsplit_once(':').map_or(addr, |(ip, _)| ip).trim_start_matches('[').trim_end_matches(']').to_owned()
+    e.clients()[e.core.current()].ip().to_owned()
 }
 
 /// Whether protected mode refuses a client at this address.

@@ -9,10 +9,10 @@ use crate::error::{Error, Result};
 use crate::table::request::Request;
 use acl::log::Entry;
 use acl::rules::is_user_name;
-use acl::{Denial, Selector};
+use acl::{Denial, PasswordHash, Selector};
 use resp::{Args, Out};
 use spec::{Categories, Flags};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The handlers of this family. Those that need files or random bytes are in [`super::outside`].
 pub(in crate::engine) const COMMANDS: super::Family = &[
@@ -23,6 +23,7 @@ pub(in crate::engine) const COMMANDS: super::Family = &[
     ("acl|help", Run::Core(help)),
     ("acl|list", Run::Core(list)),
     ("acl|log", Run::Admin(log)),
+    ("acl|logins", Run::Core(logins)),
     ("acl|setuser", Run::Sharing(setuser)),
     ("acl|users", Run::Core(users)),
     ("acl|whoami", Run::Core(whoami)),
@@ -219,6 +220,55 @@ fn log_entry(out: &mut Out, entry: &Entry, now_ms: i64) {
     }
 }
 
+/// Three lists of maps: the last login with each password, the connections by password and address, and the proxies.
+fn logins(core: &mut Core, _: &Args) -> Result {
+    let Core { acl, clients, clock, out, .. } = core;
+    out.map(3);
+
+    out.bulk(b"last-logins");
+    out.array(acl.uses.last_logins().count());
+    for (user, hash, last) in acl.uses.last_logins() {
+        begin_login(out, 1, user, Some(hash), &last.ip);
+        out.bulk(b"idle-ms");
+        out.int(clock.steady_ms - last.at_ms);
+    }
+
+    let logged_in = || clients.iter().map(|(_, client)| client).filter(|client| client.logged_in);
+    let mut counts = BTreeMap::new();
+    for client in logged_in().filter(|client| client.proxy.is_none()) {
+        *counts.entry((client.user, client.password_hash.as_ref(), client.ip())).or_default() += 1;
+    }
+    out.bulk(b"connections");
+    out.array(counts.len());
+    for ((user, hash, ip), count) in counts {
+        begin_login(out, 1, acl.users.name(user), hash, ip);
+        out.bulk(b"count");
+        out.int(count);
+    }
+
+    let proxies: Vec<_> = logged_in().filter_map(|client| Some((client, client.proxy.as_ref()?))).collect();
+    out.bulk(b"proxies");
+    out.array(proxies.len());
+    for (client, profile) in proxies {
+        begin_login(out, 2, acl.users.name(client.user), client.password_hash.as_ref(), client.ip());
+        out.bulk(b"version");
+        out.bulk(profile.version.as_bytes());
+        out.bulk(b"clients");
+        out.int(profile.clients.into());
+    }
+    Ok(())
+}
+
+/// Begins a map of `ACL LOGINS` that has so many `further` fields. A login without a password has an empty hash.
+fn begin_login(out: &mut Out, further: usize, user: &[u8], hash: Option<&PasswordHash>, ip: &str) {
+    let hash = hash.map(acl::hash_in_hex).unwrap_or_default();
+    out.map(3 + further);
+    for (name, value) in [("user", user), ("hash", hash.as_bytes()), ("ip", ip.as_bytes())] {
+        out.bulk(name.as_bytes());
+        out.bulk(value);
+    }
+}
+
 fn help(core: &mut Core, _: &Args) -> Result {
     crate::commands::help(
         &mut core.out,
@@ -232,6 +282,7 @@ fn help(core: &mut Core, _: &Args) -> Result {
             ("LIST", "All users as lines of a file."),
             ("LOAD", "Read all users from the ACL file."),
             ("LOG [<count> | RESET]", "What was refused lately, or forget it."),
+            ("LOGINS", "Who is logged in with which password, the last login with each, and the proxies."),
             ("SAVE", "Write all users to the ACL file."),
             ("SETUSER <username> <rule> [<rule> ...]", "Make a user, or change what it may do."),
             ("USERS", "The names of all users."),

@@ -99,13 +99,16 @@ struct Filter<'a> {
     laddr: Option<&'a [u8]>,
     user: Option<UserId>,
     min_age_s: Option<i64>,
+    /// The client must have a login that would not work again.
+    is_revoked: bool,
 }
 
 impl Filter<'_> {
-    fn fits(&self, client: &Client, now_ms: i64) -> bool {
+    fn fits(&self, client: &Client, users: &acl::Users, now_ms: i64) -> bool {
         (self.ids.is_empty() || self.ids.contains(&client.id))
             && self.class.is_none_or(|class| client.class() == class)
             && self.user.is_none_or(|user| client.user == user && !client.flags.any(ClientFlags::PRIMARY))
+            && (!self.is_revoked || client.is_revoked(users))
             && self.fits_connection(&client.addr, &client.laddr, now_ms - client.created_ms)
     }
 
@@ -113,6 +116,7 @@ impl Filter<'_> {
     fn fits_relayed(&self, client: &Relayed, now_ms: i64) -> bool {
         self.ids.is_empty()
             && self.user.is_none()
+            && !self.is_revoked
             && self.class.is_none_or(|class| class == Class::Normal)
             && self.fits_connection(&client.addr, &client.laddr, now_ms - client.created_ms)
     }
@@ -156,6 +160,7 @@ fn kill(core: &mut Core, a: &Args) -> Result {
                         return Err(Error::fixed("ERR maxage should be greater than 0"));
                     }
                 }
+                () if is(word, "LOGIN") && is(value, "revoked") => filter.is_revoked = true,
                 () if is(word, "SKIPME") && is(value, "yes") => skip_me = true,
                 () if is(word, "SKIPME") && is(value, "no") => skip_me = false,
                 () => return Err(error::SYNTAX),
@@ -168,8 +173,12 @@ fn kill(core: &mut Core, a: &Args) -> Result {
     let spares_sessions = core.clients[me].is_sentinel() && a.len() == 4 && filter.class.is_some();
     let is_spared =
         |key, client: &Client| skip_me && key == me || spares_sessions && client.flags.any(ClientFlags::SESSION);
-    let chosen: Vec<ClientKey> =
-        core.clients.iter().filter(|(k, c)| filter.fits(c, now_ms) && !is_spared(*k, c)).map(|(k, _)| k).collect();
+    let chosen: Vec<ClientKey> = core
+        .clients
+        .iter()
+        .filter(|(k, c)| filter.fits(c, &core.acl.users, now_ms) && !is_spared(*k, c))
+        .map(|(k, _)| k)
+        .collect();
     for &key in &chosen {
         // The one who asks still gets the answer.
         if key == me { core.clients.close_after_reply(key) } else { core.close(key) }
@@ -565,6 +574,7 @@ fn help(core: &mut Core, _: &Args) -> Result {
                 "KILL <option> <value> [<option> <value> ...]",
                 "Close the connections that fit all of ID, TYPE, USER, ADDR, LADDR, MAXAGE; SKIPME (yes|no) spares this one.",
             ),
+            ("KILL [USER <name>] LOGIN REVOKED", "Close the connections whose password has been removed."),
             ("LIST [TYPE (NORMAL|MASTER|REPLICA|PUBSUB) | ID <id> ...]", "The facts of all connections or of some."),
             ("NO-EVICT (ON|OFF)", "Keep this connection from being closed for its memory."),
             ("NO-TOUCH (ON|OFF)", "Let reads of this connection not count as accesses to keys."),

@@ -65,7 +65,7 @@ fn help(core: &mut Core, _: &Args) -> Result {
         &mut core.out,
         "SHARED",
         &[
-            ("FORCE", "Let this connection's next change of users lock out replicas and sentinels."),
+            ("FORCE", "Let this connection's next change of users lock out replicas, sentinels and proxies."),
             ("LIST", "The kind and name of each shared entry, and whether this server has applied it."),
             (
                 "MERGE <node-id> <record>",

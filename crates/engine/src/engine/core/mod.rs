@@ -16,6 +16,7 @@ pub mod memory;
 mod migration_lock;
 mod monitor;
 mod notes;
+mod password_uses;
 mod pause;
 pub mod permissions;
 pub(crate) mod slot_usage;

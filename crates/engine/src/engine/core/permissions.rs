@@ -5,6 +5,7 @@
 //! refuse with [`Core::refuse_right`].
 
 use super::Core;
+use super::password_uses::PasswordUses;
 use crate::clients::{Class, ClientFlags, ClientKey, Kept, Origin};
 use crate::error::{self, Error, up_to_zero};
 use crate::stats::shortened;
@@ -26,6 +27,8 @@ pub struct Acl {
     pub users: Users,
     /// What was refused.
     pub log: Log,
+    /// Who has used which password.
+    pub(crate) uses: PasswordUses,
     /// How often users may have been removed.
     pub(crate) removals: u64,
     /// See [`Acl::unshared_changes`].
@@ -41,6 +44,7 @@ impl Acl {
         Self {
             users,
             log: Log::default(),
+            uses: PasswordUses::default(),
             removals: 0,
             unshared_changes: 0,
             requirepass: config.requirepass.get().to_owned(),
@@ -300,6 +304,9 @@ impl Core {
         }
         self.become_user(key, user, true);
         self.clients[key].password_hash = Some(hash);
+        if !self.acl.users.get(user).needs_no_password() {
+            self.acl.uses.note_login(name, hash, &self.clients[key], self.clock.steady_ms);
+        }
         if let Some(session) = &mut self.clients[key].session {
             session.set_login(Login::Password { user: name.into(), password: password.into() });
         }
@@ -354,9 +361,17 @@ impl Core {
 
     /// Users have changed: what their clients may do has, too. Where no password is needed, all are let in, for as long as that lasts.
     fn rights_changed(&mut self) {
-        for key in self.clients_of(|_| true) {
-            self.update_rights(key);
+        self.acl.uses.forget_all_removed(&self.acl.users);
+        self.update_rights_of(|_| true);
+    }
+
+    /// Works out anew what the clients of some users may do, and whether their logins would still work.
+    fn update_rights_of(&mut self, has_changed: impl Fn(UserId) -> bool) {
+        let keys = self.clients_of(has_changed);
+        for key in &keys {
+            self.update_rights(*key);
         }
+        self.note_revoked(&keys);
     }
 
     /// Takes over the settings that users depend on.
@@ -399,6 +414,7 @@ impl Core {
                 narrowed.extend((!user.keeps_channels_of(self.acl.users.get(id))).then_some(id));
             }
             self.acl.users.set(&name, user);
+            self.acl.uses.forget_removed(&name, &self.acl.users);
             self.acl.unshared_changes += 1;
         }
         if !narrowed.is_empty() {
@@ -406,9 +422,7 @@ impl Core {
         }
         if !changed.is_empty() {
             // Whether the default user needs a password concerns all clients.
-            for key in self.clients_of(|user| changed.contains(&user) || changed.contains(&UserId::DEFAULT)) {
-                self.update_rights(key);
-            }
+            self.update_rights_of(|user| changed.contains(&user) || changed.contains(&UserId::DEFAULT));
         }
         if !deleted.is_empty() {
             self.delete_users(deleted.iter().map(|name| &**name));
@@ -451,7 +465,11 @@ impl Core {
 
     /// Deletes users and cuts off their clients. Returns how many of them existed.
     pub fn delete_users<'a>(&mut self, names: impl Iterator<Item = &'a [u8]>) -> usize {
-        let deleted: BTreeSet<UserId> = names.filter_map(|name| self.acl.users.remove(name)).collect();
+        let mut deleted = BTreeSet::new();
+        for name in names {
+            deleted.extend(self.acl.users.remove(name));
+            self.acl.uses.forget_removed(name, &self.acl.users);
+        }
         self.acl.removals += u64::from(!deleted.is_empty());
         let theirs = self.clients_of(|user| deleted.contains(&user));
         // No client may keep the number of a deleted user while another one is closed.

@@ -1,4 +1,4 @@
-//! Refuses a change of users after which a connected replica or sentinel could not come back.
+//! Refuses a change of users after which a connected replica, sentinel or proxy could not come back.
 //!
 //! Such a change does no harm at once, because the connection stays logged in. It breaks the group at the next failover.
 
@@ -8,10 +8,11 @@ use crate::engine::core::Core;
 use crate::engine::core::permissions::{may_replace_primary, user_may_run};
 use crate::error::{Error, Result};
 use crate::table::CommandTable;
-use acl::{DEFAULT_NAME, User, UserId, Users};
+use acl::{DEFAULT_NAME, User, Users};
 
 const OF_REPLICAS: &[&str] = &["PING", "REPLCONF capa eof", "PSYNC ? -1"];
 const OF_VOTERS: &[&str] = &["QUORUM STATUS", "REPLICAOF NO ONE"];
+const OF_PROXIES: &[&str] = &["CLIENT RELAY where 1"];
 const OF_SENTINELS: &[&str] = &[
     "PING",
     "INFO",
@@ -42,21 +43,14 @@ fn role_of(
         Some(("replica", OF_REPLICAS))
     } else if client.flags.any(ClientFlags::VOTER) {
         Some(("voter", OF_VOTERS))
+    } else if client.proxy.is_some() {
+        // Any application can pose as a proxy. `rekindle app` therefore forces the changes that must not wait.
+        Some(("proxy", OF_PROXIES))
     } else if client.is_sentinel() {
         // Any client can give itself a sentinel's name, and would then keep its user from being deleted.
         may_replace_primary(table, user).then_some(("sentinel", OF_SENTINELS))
     } else {
         None
-    }
-}
-
-/// Whether a client could log in as this user again, in the way in which it has.
-pub(super) fn could_log_in(client: &Client, user: &User) -> bool {
-    match &client.password_hash {
-        Some(hash) => user.may_log_in_by_hash(hash),
-        None if client.user == UserId::DEFAULT => user.is_open(),
-        // A certificate has named the user.
-        None => user.is_enabled(),
     }
 }
 
@@ -68,15 +62,15 @@ fn loss(
     old: &User,
     new: Option<&User>,
 ) -> Option<String> {
-    if !could_log_in(client, old) {
+    if !client.could_log_in(old) {
         return None;
     }
-    let Some(new) = new.filter(|new| could_log_in(client, new)) else { return Some("log in as it has".into()) };
+    let Some(new) = new.filter(|new| client.could_log_in(new)) else { return Some("log in as it has".into()) };
     let lost = needs.iter().find(|line| user_may_run(table, old, line) && !user_may_run(table, new, line))?;
     Some(format!("run {}", lost.split(' ').next()?))
 }
 
-/// Fails with the first replica or sentinel that the changes would lock out.
+/// Fails with the first replica, sentinel or proxy that the changes would lock out.
 pub(super) fn check(clients: &Clients, users: &Users, table: &'static CommandTable, changes: &[UserChange]) -> Result {
     for (_, client) in clients.iter() {
         let Some((role, needs)) = role_of(table, client, users.get(client.user)) else { continue };

@@ -2,7 +2,6 @@
 //!
 //! `AUTH` never waits for the group's users. Instead such a login can change little, and is checked again when they arrive.
 
-use super::lockout::could_log_in;
 use super::{Conditions, Sharing};
 use crate::clients::{Class, ClientFlags};
 use crate::engine::core::Core;
@@ -86,10 +85,8 @@ impl Sharing {
         }
         let mut outdated = Vec::new();
         for (key, client) in core.clients.iter() {
-            if client.logged_in
-                && made_ms.contains(&client.login_ms)
-                && !client.flags.any(ClientFlags::PRIMARY)
-                && !could_log_in(client, core.acl.users.get(client.user))
+            if made_ms.contains(&client.login_ms)
+                && client.is_revoked(&core.acl.users)
                 && !self.is_local(core.acl.users.name(client.user))
             {
                 outdated.push(key);

@@ -1,7 +1,6 @@
 //! The proxies that are connected to this server, and what they have told it. Any application could tell it the same,
 //! so that is only shown to the operator.
 
-use crate::dispatch::accept::ip_of;
 use engine::engine::Engine;
 use relay::proxy::Question;
 use relay::{Closure, HostPort};
@@ -39,7 +38,7 @@ impl Proxies {
     /// The IP address of each connected proxy that cannot reach this machine.
     pub fn cut_off_from(&self, machine: &HostPort, engine: &Engine) -> Vec<String> {
         let ids = self.unreachable.iter().filter(|(_, machines)| machines.contains(machine)).map(|(id, _)| *id);
-        ids.filter_map(|id| engine.clients().key_of(id)).map(|key| ip_of(&engine.clients()[key].addr)).collect()
+        ids.filter_map(|id| engine.clients().key_of(id)).map(|key| engine.clients()[key].ip().to_owned()).collect()
     }
 
     /// How many clients have left the proxies while their write was in doubt.

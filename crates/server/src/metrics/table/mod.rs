@@ -6,6 +6,7 @@ mod cluster;
 mod commands;
 mod group;
 mod group_options;
+mod logins;
 mod memory;
 mod persistence;
 mod position;

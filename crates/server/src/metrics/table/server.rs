@@ -174,6 +174,7 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
                 Counter "rekindle_relay_failed_watches_total": "Clients that have moved to this server with watched keys that it could not prove unchanged.";
         );
         super::proxy::on_member(source, out);
+        super::logins::on_member(source, out);
     }
 }
 
