@@ -30,6 +30,7 @@ Start:
 
 Operate:
   group         show a commit quorum's health; found, grow, shrink, restart and recover it
+  app           give each application its own login and data; list them, rotate their passwords, remove them
   cli           send commands to a server, interactively or one by one (redis-cli's options)
   doctor        examine a whole group or cluster, and say what is wrong and how to fix it
   top           show a running group or cluster live
@@ -50,12 +51,13 @@ so do links for the other commands.
 Try: rekindle help COMMAND; rekindle --version
 ";
 
-const COMMANDS: [&str; 21] = [
+const COMMANDS: [&str; 22] = [
     "server",
     "sentinel",
     "proxy",
     "init",
     "group",
+    "app",
     "cli",
     "benchmark",
     "check-rdb",
@@ -105,7 +107,7 @@ fn main() -> ExitCode {
     // `help COMMAND` is the command's own help.
     let status = match (command.as_str(), args.first()) {
         // Only these have subcommands. Any other command would take the further words for its arguments.
-        ("help", Some(about)) if about == "group" || about == "archive" => {
+        ("help", Some(about)) if about == "group" || about == "app" || about == "archive" => {
             let mut words: Vec<OsString> = args.get(1).cloned().into_iter().collect();
             words.push("--help".into());
             run(&about.to_string_lossy(), &words, started_as)
@@ -142,6 +144,7 @@ fn run(command: &str, args: &[OsString], started_as: Name) -> ExitCode {
         "proxy" => server::proxy_main(args),
         "init" => init::main(args),
         "group" => group::main(args),
+        "app" => group::applications::main(args),
         "benchmark" => benchmark::main(args, started_as),
         "check-rdb" => check_rdb::main(args),
         "check-aof" => check_aof::main(args),

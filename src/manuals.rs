@@ -63,6 +63,7 @@ fn write_all(folder: &Path) -> io::Result<()> {
         ),
         (init::Options::command().name("init"), None),
         (group::Options::command().name("group"), None),
+        (group::applications::Options::command().name("app"), None),
         (with_flags_in("cli", cli::HELP).about("Sends commands to a server"), Some(cli::HELP)),
         (benchmark::Options::command().name("benchmark"), None),
         (check_rdb::Options::command().name("check-rdb"), None),

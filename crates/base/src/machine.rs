@@ -34,6 +34,8 @@ pub mod files {
     pub const PROXY_OPTIONS: &str = "proxy.conf";
     /// The application's password, in that folder.
     pub const APP_PASSWORD: &str = "app.password";
+    /// The password with which the proxy itself logs in, in that folder.
+    pub const PROXY_PASSWORD: &str = "proxy.password";
     /// The URL of the proxy, in that folder.
     pub const PROXY_URL: &str = "url";
 }

@@ -28,6 +28,7 @@
 use crate::listed_quorum::ListedQuorum;
 use crate::listing::Address;
 use crate::shard_line::{NO_ID, ShardLine};
+use crate::uri::Target;
 use crate::{Login, reason};
 use base::config_file::{Comment, Line, Text};
 use base::group_name::GroupName;
@@ -647,7 +648,16 @@ impl AdminFolder {
 
     /// The user and the password of a role.
     pub fn login(&self, role: Role) -> Result<Login, FolderError> {
-        Ok(Login { user: Some(role.user().to_owned()), password: self.secret(&password_file(role))? })
+        // Each application's folder has the same files, so only its URL tells the user.
+        let named = if role == Role::App { self.url().and_then(|url| url.user) } else { None };
+        Ok(Login { user: Some(named.unwrap_or(role.user().to_owned())), password: self.secret(&password_file(role))? })
+    }
+
+    /// The URL in an application's folder.
+    pub(crate) fn url(&self) -> Option<Target> {
+        let mut target = Target::default();
+        target.apply_uri(&self.secret(files::PROXY_URL).ok()?).ok()?;
+        Some(target)
     }
 
     /// The destination of the group's archive, if it has one.

@@ -10,7 +10,6 @@ use crate::server::{QuorumState, Server};
 use crate::uri::Target;
 use crate::{AccessError, AdminFolder, Connection, Endpoint, Failure, Link, Login, Session, group};
 use base::machine::MACHINES_MAX;
-use base::machine::files::PROXY_URL;
 use base::rights::Role;
 use base::shard::{SHARDS_MAX, ShardNumber};
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,10 +113,9 @@ impl KnownGroup {
             return false;
         }
 
-        let mut proxy = Target::default();
-        let has_url = self.folder.secret(PROXY_URL).is_ok_and(|url| proxy.apply_uri(&url).is_ok());
+        let Some(proxy) = self.folder.url() else { return false };
         let is_same_host = target.host == proxy.host || (target.host == "localhost" && proxy.host == "127.0.0.1");
-        has_url && is_same_host && target.port == proxy.port
+        is_same_host && target.port == proxy.port
     }
 
     /// Asks the group whether it has this machine. Only if no member answers, as after a disaster, the machine itself gets a handshake.
@@ -180,6 +178,9 @@ impl KnownGroup {
         if let Some(role) = role.filter(|_| target.password.is_none()) {
             let Login { user, password } = self.folder.login(role)?;
             (target.user, target.password) = (user, Some(password));
+            if target.db == 0 {
+                target.db = self.folder.url().map_or(0, |url| url.db);
+            }
         }
         Ok(target)
     }

@@ -8,6 +8,7 @@
 
 pub mod access;
 mod access_error;
+pub mod accounts;
 pub mod admin_folder;
 mod connection;
 pub mod feed;

@@ -46,10 +46,12 @@ impl Config {
     }
 
     /// Makes these the options of a proxy whose files are in `folder`, once all sources are read.
+    /// `has_own_password` says whether the folder has the password of the proxies' user. A folder from an earlier release
+    /// lacks it, and its proxy logs in as the application.
     ///
     /// # Errors
     /// The option to change, and why.
-    pub fn become_proxy(&mut self, folder: &str) -> Result<(), (&'static str, String)> {
+    pub fn become_proxy(&mut self, folder: &str, has_own_password: bool) -> Result<(), (&'static str, String)> {
         let is_taken = |name: &&str| {
             OPTIONS.iter().any(|known| super::find(known.as_bytes()).is_some_and(|spec| spec.name == *name))
         };
@@ -74,9 +76,16 @@ impl Config {
         let group = std::mem::take(&mut self.group);
         self.imply("group-name", group.name().get());
         self.imply("dir", folder);
-        self.imply("masteruser", Role::App.user());
+        // A login that the operator gives in part is completed as the application's.
+        let has_other_login = [self.primaryuser.get(), self.primaryauth.get(), self.primaryauth_file.get()] != [""; 3];
+        let (role, file) = if has_own_password && !has_other_login {
+            (Role::Proxy, files::PROXY_PASSWORD)
+        } else {
+            (Role::App, files::APP_PASSWORD)
+        };
+        self.imply("masteruser", role.user());
         if self.primaryauth.get().is_empty() {
-            self.imply("masterauth-file", &format!("{folder}/{}", files::APP_PASSWORD));
+            self.imply("masterauth-file", &format!("{folder}/{file}"));
         }
         if self.group_tls {
             self.imply("tls-replication", "yes");

@@ -10,7 +10,7 @@ use client::health::name_of;
 use client::listing::Address;
 use client::topology::{Answer, Discovery, Node, Question, Standing, Topology};
 use client::waiting::holds_within;
-use client::{Failure, Pipeline};
+use client::{Failure, Pipeline, Session};
 use indicatif::ProgressBar;
 use resp::Value;
 use std::collections::BTreeMap;
@@ -199,6 +199,11 @@ impl Inquiry {
     /// Sends commands once, on a new connection.
     pub fn send(&self, node: &Node, commands: &Pipeline) -> Result<Vec<Value>, Failure> {
         self.attend(node, |discovery| discovery.endpoint(&node.asked_at, node.standing).open()?.pipeline(commands))
+    }
+
+    /// Opens a new connection, whose deadline is `--timeout` away.
+    pub fn connect(&self, node: &Node) -> Result<Session, Failure> {
+        self.attend(node, |discovery| discovery.endpoint(&node.asked_at, node.standing).open())
     }
 
     /// A server that has answered the look gets all of `--timeout`: a command that seems to have failed may still run.

@@ -10,7 +10,7 @@ use resp::Value;
 use sha2::{Digest, Sha256};
 
 /// The users that the group shares. The servers' files have the others.
-pub const SHARED_ROLES: [Role; 3] = [Role::App, Role::Archiver, Role::Monitor];
+pub const SHARED_ROLES: [Role; 4] = [Role::App, Role::Proxy, Role::Archiver, Role::Monitor];
 
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()

@@ -42,6 +42,23 @@ pub fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
+/// Rows of equal length as lines of aligned columns. A column that is empty throughout takes no room.
+pub fn columns(rows: &[Vec<String>]) -> String {
+    let width = |column: usize| match rows.iter().map(|row| row[column].chars().count()).max() {
+        Some(chars @ 1..) => chars + 2,
+        Some(_) | None => 0,
+    };
+    let widths: Vec<usize> = (0..rows.first().map_or(0, Vec::len)).map(width).collect();
+
+    let mut text = String::new();
+    for row in rows {
+        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+        text += cells.concat().trim_end();
+        text.push('\n');
+    }
+    text
+}
+
 /// What the operator has to do after a command. Several shards may give the same note, which is printed once.
 #[derive(Default)]
 pub struct Notes(Vec<String>);

@@ -53,11 +53,16 @@ pub(super) fn examine(topology: &Topology, groups: &[Picture], set_up: &SetUp, f
             found.add(Note, "password-differs", &[], &reason, &cure);
         }
     }
-    for user in set_up.with_more_passwords.iter().map(|role| role.user()) {
+    for role in &set_up.with_more_passwords {
+        let user = role.user();
         let reason = format!("The user {user} also accepts another password than the one in this admin directory.");
-        let cure = format!(
-            "Once no client needs the other: rekindle cli acl setuser {user} resetpass \">$(cat $REKINDLE_GROUP/{user}.password)\""
-        );
+        let cure = if matches!(role, Role::App | Role::Proxy) {
+            format!("Once no client needs the other: rekindle app rotate {user} --finish")
+        } else {
+            format!(
+                "Once no client needs the other: rekindle cli acl setuser {user} resetpass \">$(cat $REKINDLE_GROUP/{user}.password)\""
+            )
+        };
         found.add(Note, "password-differs", &[], &reason, &cure);
     }
     if let Some((name, time)) = &set_up.slow_name {

@@ -282,7 +282,7 @@ fn refusal(error: &[u8], settings: &Settings) -> Word {
     let user = base::text::as_word(&settings.user);
     if error.starts_with(b"WRONGPASS") || error.starts_with(b"NOAUTH") {
         Word::Refusal(format!(
-            "it refuses the password of the user {user}, so run `rekindle group found` if the group is new, or else correct app.password"
+            "it refuses the password of the user {user}, so run `rekindle group found` if the group is new, or else update the proxy's directory"
         ))
     } else if error.starts_with(b"LOADING") {
         Word::Loading

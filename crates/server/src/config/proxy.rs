@@ -45,7 +45,10 @@ pub fn read(args: &[String]) -> Result<Config, String> {
 
     config.source = Source::CommandLine;
     config.load(option_lines(options).0.as_bytes(), &mut include).map_err(|error| error.to_string())?;
-    config.become_proxy(&folder.to_string_lossy()).map_err(|(option, why)| at_line_of(option, &why, &config))?;
+    let has_own_password = folder.join(files::PROXY_PASSWORD).exists();
+    config
+        .become_proxy(&folder.to_string_lossy(), has_own_password)
+        .map_err(|(option, why)| at_line_of(option, &why, &config))?;
 
     // The proxy changes into `dir` before it opens its socket and reads its files.
     let Config { options, .. } = &mut config;

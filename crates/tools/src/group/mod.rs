@@ -18,9 +18,11 @@
 //! | `machines/` | `add`, `remove` and `tend` |
 //! | `moves/` | which slots move, their sizes, whether they fit, and their jobs |
 //! | `resharding/` | `add-shard` and `remove-shard` |
+//! | `applications/` | `rekindle app`, which has the same conventions |
 //! | `status.rs` | the table and the health, also without a subcommand |
 //! | `tests/` | a table for each decision |
 
+pub mod applications;
 mod cluster;
 mod convert;
 mod decisions;

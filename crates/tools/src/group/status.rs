@@ -3,6 +3,7 @@
 use crate::findings::{self, number, object, string};
 use crate::group::decisions::error::Error;
 use crate::inquiry::ANSWER_TIME;
+use crate::wording;
 use base::machine::files::PROXY_OPTIONS;
 use base::shard::ShardNumber;
 use base::text::as_line;
@@ -408,18 +409,7 @@ fn report(
         add_shard_columns(topology, map, machines, &mut rows);
     }
 
-    let width = |column: usize| match rows.iter().map(|row| row[column].chars().count()).max() {
-        Some(chars @ 1..) => chars + 2,
-        Some(_) | None => 0,
-    };
-    let widths: Vec<usize> = (0..rows[0].len()).map(width).collect();
-    let mut out = format!("{}\n", as_line(&health.headline()));
-    for row in &rows {
-        let cells: Vec<String> =
-            row.iter().zip(widths.iter().copied()).map(|(cell, width)| format!("{cell:width$}")).collect();
-        out += cells.concat().trim_end();
-        out.push('\n');
-    }
+    let mut out = format!("{}\n{}", as_line(&health.headline()), wording::columns(&rows));
     for line in machines.iter().filter_map(Machine::memory_line) {
         out += &line;
     }

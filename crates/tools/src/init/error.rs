@@ -49,6 +49,10 @@ pub enum Error {
         .0, super::folders::name_of(.0)
     )]
     ReservedFolder(Machine),
+    #[error("{} belongs to a machine, or has other files. Choose another name for the application", .0.display())]
+    FolderTaken(PathBuf),
+    #[error("{} must have the number of the application's database, and nothing else", .0.display())]
+    BadDatabase(PathBuf),
     #[error(
         "{} and {} are on one host and need the same port: each machine also uses the two ports after its own. \
          Leave three between them, as in {host}:7000 {host}:7003",

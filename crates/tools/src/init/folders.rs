@@ -2,15 +2,16 @@
 //!
 //! ```text
 //!   shop/HOST/       rekindle.conf  ca.crt server.crt server.key  server.password admin.sha256 admin.token
-//!   shop/app/        proxy.conf     ca.crt                        app.password url
+//!   shop/app/        proxy.conf     ca.crt                        app.password url proxy.password
 //!   shop/archiver/   group.conf     ca.crt                        archiver.password
 //!   shop/admin/      group.conf     ca.crt ca.key                 USER.password admin.token  app.url haproxy.cfg
 //!                                                                 prometheus.yml rekindle-rules.yml key-type proxy-port
 //! ```
 //!
-//! No tool writes a machine's `local.conf`.
+//! `rekindle app` adds a folder like `shop/app` for each further application. No tool writes a machine's `local.conf`.
 
 use super::app_folder;
+use super::applications::Application;
 use super::certificates;
 use super::files::{self, Entry, Folder};
 use super::issuer::Issuer;
@@ -27,6 +28,7 @@ use base::shard::ShardNumber;
 use client::AdminFolder;
 use client::admin_folder::{GROUP_FILE, GroupFile, group_line, password_file};
 use client::listing::Address;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// The operator's folder.
@@ -88,7 +90,7 @@ pub fn root_of(admin: &AdminFolder) -> PathBuf {
     }
 }
 
-fn new_secret() -> Result<String, Error> {
+pub(super) fn new_secret() -> Result<String, Error> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(Error::NoRandomBytes)?;
     Ok(hex(&bytes))
@@ -150,15 +152,16 @@ pub(super) fn of_new_group(
         ..group.clone()
     };
     let mut archiver = vec![Entry::public(GROUP_FILE, of_archiver.to_string())];
-    for role in SHARED_ROLES {
-        let (name, password) = (password_file(role), new_secret()?);
-        admin.push(secret_file(&name, &password));
-        archiver.extend((role == Role::Archiver).then(|| secret_file(&name, &password)));
-        if role == Role::App && !group.has_shards() {
-            let roots = kit.issuer.as_ref().map(Issuer::roots_file).transpose()?;
-            let entries = app_folder::files_of(group, &password, proxy_port.unwrap_or(ProxyPort::DEFAULT), roots);
-            folders.push((app_folder::name_in(group).to_owned(), entries));
-        }
+    let passwords: BTreeMap<Role, String> =
+        SHARED_ROLES.into_iter().map(|role| Ok((role, new_secret()?))).collect::<Result<_, Error>>()?;
+    let file_of = |role: Role| secret_file(&password_file(role), &passwords[&role]);
+    admin.extend(SHARED_ROLES.map(file_of));
+    archiver.push(file_of(Role::Archiver));
+    if !group.has_shards() {
+        let roots = kit.issuer.as_ref().map(Issuer::roots_file).transpose()?;
+        let port = proxy_port.unwrap_or(ProxyPort::DEFAULT);
+        let entries = app_folder::files_of(group, &passwords[&Role::App], &passwords[&Role::Proxy], port, roots);
+        folders.push((app_folder::name_in(group).to_owned(), entries));
     }
     if let Some(issuer) = &kit.issuer {
         admin.extend(issuer.signing_files()?);
@@ -239,23 +242,34 @@ pub(super) fn app_address(group: &GroupFile) -> Address {
     Address { host: balancer.host().to_owned(), port: if has_port { balancer.port() } else { first.app_port() } }
 }
 
-/// The URL with which the application logs in at this address.
-pub(super) fn app_url(has_tls: bool, password: &str, address: &Address) -> String {
+/// The URL with which an application logs in at this address.
+pub(super) fn app_url(has_tls: bool, app: &Application, password: &str, address: &Address) -> String {
     let escape =
         |byte: u8| if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("%{byte:02X}") };
     let password: String = password.bytes().map(escape).collect();
     let scheme = if has_tls { "rediss" } else { "redis" };
-    format!("{scheme}://{}:{password}@{}", Role::App.user(), address.bracketed())
+    let path = if app.database == 0 { String::new() } else { format!("/{}", app.database) };
+    format!("{scheme}://{}:{password}@{}{path}", app.name, address.bracketed())
+}
+
+/// The URL with which an application reaches the servers without a proxy.
+pub(super) fn direct_url(group: &GroupFile, app: &Application, password: &str) -> String {
+    app_url(group.has_tls, app, password, &app_address(group))
 }
 
 pub(super) fn write_app_url(admin: &AdminFolder, group: &GroupFile) -> Result<(), Error> {
-    let url = app_url(group.has_tls, &admin.login(Role::App)?.password, &app_address(group));
+    let url = direct_url(group, &Application::first(), &admin.login(Role::App)?.password);
     secret_file(APP_URL, &url).write_into(admin.path())
 }
 
 /// Checks, before a group is changed, that its admin folder can record the change.
 pub fn check_writable(admin: &AdminFolder) -> Result<(), Error> {
     files::check_writable(admin.path())
+}
+
+/// Waits until no other command updates the admin folder. The lock ends when the result is dropped.
+pub fn lock(admin: &AdminFolder) -> Option<std::fs::File> {
+    files::lock(admin.path())
 }
 
 /// Whether the copy of a machine's certificate that is kept here has expired.

@@ -11,7 +11,8 @@
 //! | `key_type.rs` | `--key-type` |
 //! | `kit.rs` | the files of one machine |
 //! | `folders.rs` | what each folder contains |
-//! | `app_folder.rs` | the folder of `rekindle proxy` |
+//! | `applications.rs` | what the admin folder keeps of the applications |
+//! | `app_folder.rs` | an application's folder, from which `rekindle proxy` runs |
 //! | `proxy_port.rs` | `--proxy-port` |
 //! | `updates.rs` | how `rekindle group` updates the folders |
 //! | `conversion.rs` | how they follow a conversion to shards |
@@ -21,6 +22,7 @@
 //! | `error.rs` | the refusals |
 
 pub(crate) mod app_folder;
+pub(crate) mod applications;
 mod balancer;
 mod certificates;
 mod chains;
@@ -126,7 +128,7 @@ pub struct Options {
     #[arg(long, value_name = "DIR", conflicts_with = "renew")]
     data_dir: Option<String>,
     /// Write new certificates for all machines of an existing group. Keys and passwords stay. It also brings the
-    /// directory `app` up to date.
+    /// applications' directories up to date.
     #[arg(long)]
     renew: bool,
     /// With --renew, wait this many seconds for a silent server whose answer is needed. The default is 60. If a file then

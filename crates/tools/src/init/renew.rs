@@ -282,7 +282,7 @@ fn keep_former_address(admin: &AdminFolder, kit: &mut Kit) -> Option<Entry> {
 
 /// Gives the operator, the archiver and the proxies a new `ca.crt`.
 fn pass_roots_on(admin: &AdminFolder, roots: &Entry) -> Result<(), Error> {
-    let mut holders = Vec::from_iter(app_folder::find(admin));
+    let mut holders: Vec<PathBuf> = app_folder::all(admin)?.into_iter().map(|(_, folder)| folder).collect();
     holders.extend([folders::root_of(admin).join(ARCHIVER), admin.path().to_owned()]);
     holders.iter().filter(|folder| folder.exists()).try_for_each(|folder| roots.write_into(folder))
 }
@@ -372,7 +372,7 @@ fn mention_former_addresses(admin: &AdminFolder, kit: &Kit) {
     }
 }
 
-/// Brings the proxy's directory up to date with its port and its password. Returns whether a file has changed.
+/// Brings the applications' folders up to date with the port and the passwords. Returns whether a file has changed.
 fn update_app_folder(admin: &AdminFolder, proxy_port: Option<ProxyPort>) -> Result<bool, Error> {
     if let Some(port) = proxy_port {
         app_folder::check_port(admin, port)?;
@@ -380,11 +380,11 @@ fn update_app_folder(admin: &AdminFolder, proxy_port: Option<ProxyPort>) -> Resu
         say(format_args!("The proxies get the port {port}. Restart each with its application, from a new copy."));
     }
 
-    let app_note = app_folder::supply(admin, admin.file())?;
-    if let Some(note) = &app_note {
+    let notes = app_folder::supply(admin, admin.file())?;
+    for note in &notes {
         say(note);
     }
-    Ok(app_note.is_some() || proxy_port.is_some())
+    Ok(!notes.is_empty() || proxy_port.is_some())
 }
 
 /// Renews the certificates. An `issuer` replaces the group's CA, and a `key_type` the keys of other types.

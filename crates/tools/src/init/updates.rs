@@ -60,6 +60,7 @@ pub(super) fn record_address(admin: &AdminFolder, group: &GroupFile, address: &s
     if admin.path().join(APP_URL).exists() {
         write_app_url(admin, group)?;
     }
+    app_folder::refresh(admin, group)?;
     balancer::record_address(admin.path(), group, &app_address(admin.file()), &app_address(group))?;
     set_line(admin.path(), GROUP_FILE, "address", address)
 }
@@ -171,7 +172,7 @@ fn update(
     if group.has_shards() != old.has_shards() {
         notes.extend(replace_balancer(admin, &group)?);
         notes.extend(if group.has_shards() {
-            app_folder::withdraw(admin)?
+            app_folder::withdraw(admin, &group)?
         } else {
             app_folder::supply(admin, &group)?
         });
@@ -228,7 +229,7 @@ fn record_servers(admin: &AdminFolder, group: &GroupFile, standbys: &[Machine]) 
     if group.shards.len() == old.shards.len() {
         copies.push(format!("each machine's {}", if group.has_shards() { ".conf files" } else { SERVER_FILE }));
     }
-    copies.extend(app_folder::record_machines(admin, group)?.map(|path| path.display().to_string()));
+    copies.extend(app_folder::record_machines(admin, group)?.iter().map(|path| path.display().to_string()));
     copies.push(admin.path().join(PROMETHEUS).display().to_string());
     copies.extend(group.archive.as_ref().map(|_| root.join(ARCHIVER).join(GROUP_FILE).display().to_string()));
     let mut notes = vec![format!(

@@ -319,7 +319,9 @@ fn lacks_majority(first: &Address) -> Pending {
 
 /// The shared users, each with the hash of its password. The servers get only the hashes.
 pub fn hashes(admin: &AdminFolder) -> Result<Vec<(rights::Role, String)>, Error> {
-    SHARED_ROLES.into_iter().map(|role| Ok((role, set_up::hash(&admin.login(role)?.password)))).collect()
+    // An admin folder from an earlier release has no password for the proxies, which then log in as the application.
+    let roles = SHARED_ROLES.into_iter().filter(|role| *role != rights::Role::Proxy || admin.has_login(*role));
+    roles.map(|role| Ok((role, set_up::hash(&admin.login(role)?.password)))).collect()
 }
 
 /// Creates the users in one transaction. If one user exists, an earlier run has created all and the operator has

@@ -14,9 +14,9 @@ use client::group::{Named, Picture, Tracker};
 use client::health::{Health, SetUp};
 use client::listed_quorum::ListedQuorum;
 use client::listing::Address;
-use client::topology::{Discovery, Sessions, Topology};
+use client::topology::{Discovery, Node, Sessions, Topology};
 use client::waiting::{poll, poll_within};
-use client::{AdminFolder, Failure, Login, Pipeline, Refusal};
+use client::{AdminFolder, Failure, Login, Pipeline, Refusal, Session};
 use indicatif::ProgressBar;
 use resp::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -250,6 +250,11 @@ impl Remote {
             Refusal::check(request.name, reply.clone())?;
         }
         Ok(Refusal::check(request.name, last)?)
+    }
+
+    /// Opens a connection of the command's own to a server of a look.
+    pub fn connect(&self, node: &Node) -> Result<Session, Failure> {
+        self.inquiry.connect(node)
     }
 
     /// Asks a question on the look's connection. The question may be sent twice, so orders use [`Self::send`].
