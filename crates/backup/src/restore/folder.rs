@@ -3,6 +3,7 @@
 //! The file has no replication position, so no replica resumes on data that went back in time, and no record of a commit quorum. Shared
 //! users and options go back in time too, so they are kept only if the operator says so.
 
+use super::applications;
 use super::arguments::{Options, warn_of_no_keys};
 use super::databases::KeyCounts;
 use super::error::RestoreError;
@@ -53,8 +54,11 @@ pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
         }
         return Ok(());
     }
-    let (data, expired) = read(&source, options)?;
+    let (mut data, expired) = read(&source, options)?;
     let (keys, keeps_shared) = (data.keys(), keeps_shared(&data.extras, options)?);
+    if keeps_shared {
+        applications::replace_passwords(&mut data.extras);
+    }
     let mut counts = KeyCounts::default();
     counts.extend(data.counts());
     let server = serve(data, options)?;

@@ -17,12 +17,14 @@
 //! | `cluster_backup.rs` | the folder of a cluster's backup, and its `nodes.json` |
 //! | `error/` | why a restore fails, and why a running target does not take the data |
 //! | `part.rs` | the data of one shard in memory: choosing keys, moving expiries, joining shards |
+//! | `applications.rs` | the applications among the source's users, whose passwords never return |
 //! | `files.rs` | an RDB file or an append-only file as a source |
 //! | `source.rs` | each kind of source, read one shard after the other |
 //! | `folder.rs` | a restore into a folder |
 //! | `live/` | a restore into running servers |
 //! | `fuzz.rs` | the fuzz target |
 
+mod applications;
 mod arguments;
 mod cluster_backup;
 mod databases;

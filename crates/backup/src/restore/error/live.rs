@@ -101,6 +101,12 @@ pub enum LiveError {
     /// Another client has deleted the marker on this server.
     #[error("{0} was flushed meanwhile, by a client or another restore, so it may lack restored keys")]
     Flushed(Address),
+    /// An application of the target would get the keys that belonged to another one.
+    #[error(
+        "in the source, {data} belongs to the application {former}. On the target, the application {present} writes \
+         there, and would get those keys. Choose the databases or the keys to restore with --db or --keys"
+    )]
+    OtherApplication { data: String, former: String, present: String },
     /// The entry of this shared user is malformed.
     #[error("the rules of the shared user {:.200} are malformed", quoted(.0))]
     BadUser(Vec<u8>),

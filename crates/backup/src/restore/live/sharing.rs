@@ -1,15 +1,19 @@
 //! `--with-shared` for a running target: the users and options of the source as `ACL SETUSER` and `CONFIG SET`.
 //!
 //! Users that the source lacks stay, since the operator and the replicas may log in as one of them. For the same
-//! reason, the users whose passwords an admin folder has keep their present passwords.
+//! reason, the users whose passwords an admin folder has keep their present passwords. So do a group's applications, and
+//! one that has been removed stays removed.
 
 use super::rights;
 use super::target::Target;
+use crate::restore::applications;
+use crate::restore::databases::KeyCounts;
 use crate::restore::error::live::LiveError;
 use crate::restore::part::Extras;
 use base::rights::Role;
+use base::text::{as_line, quoted};
+use client::accounts::{self, Account};
 use client::listing::Address;
-use resp::Value;
 use shared::Kind;
 
 type Words = Vec<Vec<u8>>;
@@ -30,16 +34,61 @@ fn option(target: &mut Target, address: &Address, name: &str) -> Result<Vec<u8>,
     Ok(reply.pairs().first().and_then(|(_, value)| value.as_bytes()).unwrap_or_default().to_vec())
 }
 
-/// Replaces the passwords in the arguments of an `ACL SETUSER` by those that the user has on the target, if it has any.
-fn keep_passwords(target: &mut Target, address: &Address, words: &mut Words) -> Result<(), LiveError> {
-    let user = target.ask(address, |link| link.session.run("acl|getuser", &[&words[0]]))?;
-    let passwords = user.pairs().into_iter().find(|(field, _)| field.as_bytes() == Some(b"passwords"));
-    let hashes = passwords.map_or(&[][..], |(_, hashes)| hashes.elements()).iter().filter_map(Value::as_bytes);
-    let rules: Words = hashes.map(|hash| [b"#", hash].concat()).collect();
-    if !rules.is_empty() {
-        println!("The user {} keeps its present password", base::text::quoted(&words[0]));
-        words.push(b"resetpass".to_vec());
-        words.extend(rules);
+/// The users of the target's first primary.
+fn present_accounts(target: &mut Target) -> Result<Vec<Account>, LiveError> {
+    let address = target.layout().primaries()[0].address.clone();
+    Ok(Account::all_in(&target.ask(&address, |link| link.session.run("acl|list", &[]))?))
+}
+
+/// The rules that replace the passwords of one of a group's users. `None` if the user must stay as it is on the target.
+fn rules_for_passwords(former: &Account, present: Option<&Account>) -> Option<Vec<String>> {
+    let name = quoted(former.name.as_bytes());
+    let is_rotated = applications::is_rotated(former);
+    let is_of_admin_folder = Role::ALL.iter().any(|role| role.user() == former.name);
+    match present {
+        Some(present) if present.is_application() && present.is_removed() => {
+            println!("Leaving the application {name} alone: it has been removed");
+            None
+        }
+        Some(present) if present.is_application() && former.is_removed() => {
+            println!("Leaving the application {name} alone: it has been added since");
+            None
+        }
+        Some(present) if is_rotated || is_of_admin_folder && !present.hashes().is_empty() => {
+            println!("The user {name} keeps its present password");
+            let hashes = present.hashes().into_iter().map(|hash| format!("#{hash}"));
+            Some(["resetpass".to_owned()].into_iter().chain(hashes).collect())
+        }
+        None if is_rotated => Some(applications::rules_for_password(&former.name)),
+        Some(_) | None => Some(Vec::new()),
+    }
+}
+
+/// Refuses to put one application's keys where another one writes now. `keys` are those to be restored.
+pub fn check_owners(
+    extras: &Extras,
+    keys: &KeyCounts,
+    target: &mut Target,
+    with_shared: bool,
+) -> Result<(), LiveError> {
+    let former = applications::accounts_in(extras);
+    let owners = || former.iter().filter(|account| account.is_application() && !account.is_read_only());
+    if owners().all(|owner| owner.places().is_empty()) {
+        return Ok(());
+    }
+
+    let mut present = present_accounts(target)?;
+    if with_shared {
+        // These get their former rights back.
+        present.retain(|account| !former.iter().any(|own| own.name == account.name && !own.is_removed()));
+    }
+    for owner in owners() {
+        for place in owner.places().iter().filter(|place| keys.databases().any(|db| db == place.database)) {
+            if let Some(other) = accounts::other_writer(&present, &owner.name, place) {
+                let [former, present] = [&owner.name, &other.name].map(|name| as_line(name).into_owned());
+                return Err(LiveError::OtherApplication { data: place.to_string(), former, present });
+            }
+        }
     }
     Ok(())
 }
@@ -67,14 +116,24 @@ impl SharedChanges {
             shared.options.extend([name.to_vec(), value.to_vec()]);
         }
         let local = option(target, &primaries[0], "replicate-acl-local")?;
+        let former = applications::accounts_in(extras);
+        let is_known_group = has_admin_folder || former.iter().any(Account::is_of_proxies);
+        let present = match present_accounts(target) {
+            // Outside a group, the restore's user need not have the right to list the users.
+            Err(_) if !is_known_group || former.is_empty() => Vec::new(),
+            listed => listed?,
+        };
+        let is_group = is_known_group || present.iter().any(Account::is_of_proxies);
         for (name, rules) in extras.shared_values(&Kind::User) {
             let rules = resp::split_args(rules).map_err(|_| LiveError::BadUser(name.into()))?;
             let mut words: Words = [name.to_vec(), b"reset".to_vec()].into_iter().chain(rules).collect();
-            if has_admin_folder && Role::ALL.iter().any(|role| role.user().as_bytes() == name) {
-                keep_passwords(target, &primaries[0], &mut words)?;
+            let is_meant = |account: &&Account| account.name.as_bytes() == name;
+            if is_group && let Some(account) = former.iter().find(is_meant) {
+                let Some(rules) = rules_for_passwords(account, present.iter().find(is_meant)) else { continue };
+                words.extend(rules.into_iter().map(String::into_bytes));
             }
             if local.split(|byte| *byte == b' ').any(|local| local == name) {
-                println!("Leaving the user {} alone: it is local to the target", base::text::quoted(name));
+                println!("Leaving the user {} alone: it is local to the target", quoted(name));
             } else if name == target.user().as_bytes() {
                 shared.own_user = Some(words);
             } else {
