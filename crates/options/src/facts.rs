@@ -71,7 +71,6 @@ with_texts! {
         NoTick = "timers run when they are due",
         NoFork = "the server never forks",
         NoRehashing = "keys are in a trie, which is never rehashed",
-        OwnHash = "the hash function takes no seed from the configuration",
         AlwaysLazy = "big values are always freed on another thread",
         AlwaysInSteps = "every big value is defragmented in steps",
         PlainLists = "lists are not compressed",

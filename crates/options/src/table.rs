@@ -200,8 +200,9 @@ options! {
     availability_zone: Text = "".into(), "availability-zone", Live, Works(Replication), hook Cluster;
     /// A label that tests attach to a server.
     debug_context: Text = "".into(), "debug-context", Hidden, NoEffect(NotReported);
-    /// The seed of the hash function for keys.
-    hash_seed: Text = "".into(), "hash-seed", Fixed, NoEffect(OwnHash);
+    /// Servers with the same seed, build and kind of processor scan their keys in the same order, so a cursor of one works on the other.
+    /// Choose a secret one, since a client that knows it can make keys collide.
+    hash_seed: Text = "".into(), "hash-seed", Fixed, Works(Data);
     /// The addresses to listen on for RDMA.
     rdma_bind: Words = Words(Vec::new()), "rdma-bind", Fixed, Lacks(Rdma);
     /// The file in which a node keeps the state of its cluster.

@@ -299,7 +299,7 @@ fn start(
         None => log!(Notice, "I/O backend: {}", net.backend()),
     }
 
-    crate::os::hash_key::install(!config.has_no_data());
+    crate::os::hash_key::install(&config);
     let mut seed = [0u8; 8];
     fill_random(&mut seed);
     let (mut run_id, mut entropy) = ([0; 20], [0; 20]);

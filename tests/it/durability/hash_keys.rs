@@ -1,6 +1,6 @@
 //! A server keeps the key of its hash function, so that its next load finds the keys in their order.
 
-use crate::support::client::texts;
+use crate::support::client::{text, texts};
 use crate::support::data::fill;
 use crate::support::{PATIENCE, Server, ours, wait_until};
 use resp::Value;
@@ -97,4 +97,28 @@ fn no_other_file_and_no_report_has_the_key() {
             assert!(outputs.iter().all(|output| output.windows(form.len()).all(|bytes| bytes != form)));
         }
     }
+}
+
+#[test]
+fn a_cursor_works_on_another_server_with_the_same_hash_seed() {
+    let servers = ["secret", "secret", "other"].map(|seed| ours(&["--hash-seed", seed]));
+    for server in &servers {
+        server.ok(&["EVAL", "for n = 1, 500 do redis.call('set', n, n) end return redis.status_reply('OK')", "0"]);
+    }
+
+    let scan_in_turn = |pair: [&Server; 2]| {
+        let mut keys = std::collections::BTreeSet::new();
+        let mut cursor = "0".to_owned();
+        for server in pair.iter().cycle() {
+            let page = server.call(&["SCAN", &cursor]);
+            cursor = text(&page.elements()[0]);
+            keys.extend(texts(&page.elements()[1]));
+            if cursor == "0" {
+                break;
+            }
+        }
+        keys.len()
+    };
+    assert_eq!(scan_in_turn([&servers[0], &servers[1]]), 500);
+    assert!(scan_in_turn([&servers[0], &servers[2]]) < 500);
 }
