@@ -38,12 +38,18 @@ sharing: auto
 localReads: false
 # The port of the sidecar for applications, which also takes the one below. In a pod that uses two releases, give one 6376.
 proxyPort: 6378
+# Further applications, each with its own user and its own data. Each needs `database` or `prefix`. For example:
+#   orders: {database: 15}
+#   mail: {prefix: "mail:"}
+#   reports: {database: 15, readOnly: true}
+applications: {}
 
 auth:
   # A Secret with the passwords. Without one the chart makes them, and keeps them through upgrades. Tools that use `helm template`, such as
   # Argo CD, would make new ones each time, so they need this.
   # For the users of `rekindle init`, in the layout quorum: the keys server.password, admin.password, app.password, archiver.password and
-  # monitor.password. For the one user `default`, with all rights: the key `password`.
+  # monitor.password. Add proxy.password for the sidecars, and NAME.password for each of `applications`.
+  # For the one user `default`, with all rights: the key `password`.
   existingSecret: ""
   # The key of the password of `default` in existingSecret.
   existingSecretPasswordKey: password

@@ -165,6 +165,41 @@ fn the_users_of_init_get_new_passwords_under_tls_and_an_admin_restores_from_thei
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
+fn applications_come_from_the_secret_get_new_passwords_from_it_and_go_with_their_value() {
+    let Some(mut pods) = Pods::install("auth.existingSecret=init") else { return };
+    pods.wait_until_ready();
+    pods.store("init", "orders.password", "old");
+    pods.store("init", "proxy.password", "relay");
+    pods.upgrade(&format!("auth.existingSecret=init,{}", super::APPLICATIONS));
+    pods.roll();
+
+    let run = |pods: &Pods, words: &str, expected: &str| {
+        pods.engine.expect(&format!("docker exec server-1 rekindle {words} || true"), expected);
+    };
+    let as_orders =
+        |password: &str, words: &str| format!("cli --user orders --pass {password} --no-auth-warning {words}");
+    pods.engine.expect("docker logs server-0", "...no key mail.password...");
+    run(&pods, "cli acl users", "admin\napp\narchiver\ndefault\nmonitor\norders\nproxy\nserver");
+    run(&pods, &as_orders("old", "-n 15 set order 1"), "OK");
+    run(&pods, &as_orders("old", "get order"), "...NOPERM...");
+    run(&pods, "app", "...orders...database 15...");
+    run(&pods, "app rotate orders", "...on Kubernetes the chart does that...");
+
+    pods.store("init", "orders.password", "new");
+    for password in ["new", "old"] {
+        run(&pods, &as_orders(password, "-n 15 get order"), "1");
+    }
+    pods.roll();
+    run(&pods, &as_orders("old", "ping"), "...WRONGPASS...");
+
+    pods.upgrade("auth.existingSecret=init");
+    pods.roll();
+    run(&pods, &as_orders("new", "ping"), "...WRONGPASS...");
+    run(&pods, "cli -n 15 get order", "1");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_secret_that_lacks_a_password_starts_no_server() {
     let Some(pods) = Pods::install("auth.existingSecret=token") else { return };
     pods.engine.expect("docker logs server-0", "The Secret needs either the key password, ...lacks server.password.");

@@ -13,6 +13,8 @@ mod sidecar;
 mod writer;
 
 use crate::support::docker::ROOT;
+use crate::support::session::expect;
+use crate::support::shell::Shell;
 use crate::support::{Folder, free_port, missing};
 use base::rights::Role;
 use serde_json::{Value, json};
@@ -22,6 +24,8 @@ use std::process::Command;
 
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/helm/rekindle");
 const LAYOUTS: [&str; 4] = ["quorum", "single", "sentinel", "cluster"];
+const APPLICATIONS: &str = "applications.orders.database=15,applications.mail.prefix=mail:,\
+    applications.reports.database=15,applications.reports.readOnly=true";
 /// Values that switch on all that is optional.
 const EVERYTHING: &str = "auth.existingSecret=login,auth.aclSecret=users,tls.existingSecret=certificate,tls.authClients=true,\
     metrics.tokenSecret=token,metrics.serviceMonitor.enabled=true,metrics.rules.enabled=true,config=maxmemory 100mb,\
@@ -124,9 +128,37 @@ impl Tools {
 
 #[test]
 fn the_charts_users_have_the_rights_of_those_of_init() {
-    let roles = Role::ALL.into_iter().filter(|role| *role != Role::Sentinel);
+    let roles = Role::ALL.into_iter().filter(|role| ![Role::Sentinel, Role::Proxy].contains(role));
     let table: String = roles.map(|role| format!("{} {}\n", role.user(), role.rules())).collect();
     assert_eq!(std::fs::read_to_string(format!("{CHART}/files/rights")).unwrap(), table);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_charts_applications_have_the_rights_of_those_of_the_tool_and_their_own_urls() {
+    let Some(tools) = Tools::find() else { return };
+    let objects = tools.render(APPLICATIONS);
+    let data_of = |kind: &str| {
+        let is_meant = |object: &&Value| object["kind"] == kind && object["metadata"]["name"] == "rekindle";
+        &objects.iter().find(is_meant).unwrap()["data"]
+    };
+
+    let mut table = format!("proxy {}\n", Role::Proxy.rules());
+    for (name, database, prefix, is_read_only) in
+        [("mail", 0, "mail:", false), ("orders", 15, "", false), ("reports", 15, "", true)]
+    {
+        table += &format!("{name} {}\n", base::rights::of_application(database, prefix, is_read_only));
+    }
+    assert_eq!(data_of("ConfigMap")["optional-users"], table);
+
+    let shell = Shell::start();
+    for (key, url) in [
+        ("orders.url", "redis://orders:...@rekindle.default.svc:6379/15"),
+        ("orders.proxy.url", "redis://orders:...@127.0.0.1:6378/15"),
+        ("mail.proxy.url", "redis://mail:...@127.0.0.1:6378"),
+    ] {
+        expect(&shell, &format!("echo {} | base64 -d", data_of("Secret")[key]), url);
+    }
 }
 
 #[test]
@@ -158,6 +190,12 @@ fn values_that_cannot_work_are_refused_with_their_name() {
         ("tls.authClients=true", "needs tls.existingSecret"),
         ("archive.enabled=true,archive.destination=s3://backups", "needs archive.existingSecret"),
         ("archive.destination=s3://key:secret@backups", "destination"),
+        ("applications.a.database=1,layout=single", "applications needs the layout quorum"),
+        ("applications.admin.database=1", "the name admin"),
+        ("applications.a.database=1,applications.b.database=1", "overlaps"),
+        ("applications.a.prefix=m,applications.b.prefix=mail", "overlaps"),
+        ("applications.a.prefix=m*", "prefix"),
+        ("applications.a.readOnly=true", "database"),
         ("mesh=consul", "mesh"),
         ("fullnameOverride=Shop", "fullnameOverride"),
         ("service.loadBalancerSourceRanges[0]=192.0.2.0/24", "needs service.type=LoadBalancer"),

@@ -47,6 +47,7 @@ fn projection(pod: &Value, objects: &str) -> String {
 fn the_sidecar_serves_an_application_and_gets_no_secret_of_the_servers() {
     for (values, user, port, files) in [
         ("auth.existingSecret=login", "app", 6378, "app.password proxy.conf"),
+        ("auth.existingSecret=login,applications.orders.database=15", "app", 6378, "proxy.conf proxy.password"),
         ("auth.existingSecret=login,proxyPort=6376", "default", 6376, "password proxy.conf"),
         (
             "auth.existingSecret=login,tls.existingSecret=certificate,tls.authClients=true",
@@ -96,6 +97,10 @@ fn the_sidecar_serves_an_application_and_gets_no_secret_of_the_servers() {
             ));
         } else {
             enter(&format!("cp -R {name}/admin login"));
+            if !values.contains("applications") {
+                // A Secret from an earlier release has no password for the proxies.
+                enter("rm login/proxy.password");
+            }
         }
 
         enter(&format!("mkdir rekindle-proxy; echo '{options}' >rekindle-proxy/proxy.conf"));
@@ -110,7 +115,8 @@ fn the_sidecar_serves_an_application_and_gets_no_secret_of_the_servers() {
             expect(&shell, &format!("busybox {}; echo $?", words(&sidecar["startupProbe"]["exec"]["command"])), "0");
         }
 
-        let login = format!("redis://{user}:$(cat /etc/rekindle-proxy/*password)@127.0.0.1:{port}");
+        let password_file = if user == "default" { "login/password" } else { "login/app.password" };
+        let login = format!("redis://{user}:$(cat {password_file})@127.0.0.1:{port}");
         let ask = format!("REKINDLE_GROUP= rekindle cli --no-auth-warning -u {login} acl whoami");
         expect(&shell, &ask, &format!("\"{user}\""));
     }

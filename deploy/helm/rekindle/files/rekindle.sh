@@ -6,6 +6,10 @@
 program=/usr/local/bin/rekindle directory=/run/rekindle/admin
 
 case "$* " in
+  'app '*'add '* | 'app '*'rotate '* | 'app '*'remove '*)
+    echo "rekindle app: on Kubernetes the chart does that. Change the value applications or the Secret, and run helm upgrade." >&2
+    exit 1
+    ;;
   'group '* | 'doctor ' | 'doctor --json ' | 'restore '*'--into-group '*) ;;
   *)
     if [ -e $directory/admin.password ]; then

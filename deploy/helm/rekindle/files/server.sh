@@ -133,12 +133,28 @@ fi
 
 more_users=
 [ ! -e /etc/rekindle-acl ] || more_users=$(cat /etc/rekindle-acl/users.acl)
+has_more_user() { printf '%s\n' "$more_users" | awk -v name="$1" '$1 == "user" && $2 == name { found = 1 } END { exit !found }'; }
+
+if [ -n "$init_users" ]; then
+  cat /etc/rekindle/rights >/run/rekindle/rights
+  while read -r user rules; do
+    if has_more_user "$user"; then
+      echo "auth.aclSecret defines the user $user, so the chart does not."
+    elif [ -z "$(password_of "$user" 2>/dev/null)" ]; then
+      echo "The Secret has no key $user.password, so there is no user $user."
+    else
+      printf '%s %s\n' "$user" "$rules" >>/run/rekindle/rights
+      init_users="$init_users $user"
+    fi
+  done </etc/rekindle/optional-users
+fi
+
 {
   if [ -z "$init_users" ]; then
     echo "user default on #$(printf %s "$REDISCLI_AUTH" | digest) ~* &* +@all"
   else
-    while read -r user rules; do echo "user $user on #$(password_of "$user" | digest) $rules"; done </etc/rekindle/rights
-    printf '%s\n' "$more_users" | awk '$1 == "user" && $2 == "default" { found = 1 } END { if (!found) print "user default off" }'
+    while read -r user rules; do echo "user $user on #$(password_of "$user" | digest) $rules"; done </run/rekindle/rights
+    has_more_user default || echo "user default off"
   fi
   printf '%s\n' "$more_users"
 } >/run/rekindle/users.acl

@@ -69,9 +69,25 @@ so with that value the plain name is the default.
 {{ and .Values.auth.existingSecret .Values.auth.existingSecretPasswordKey | default "password" }}
 {{- end -}}
 
-{{/* The Secret's keys for the users of `rekindle init`, separated by spaces. They have the names of that command's files. */}}
+{{/*
+The users that exist only if the Secret has their password, with their rules, one a line: that of the proxies, and the applications.
+The rules are those that `rekindle app add` gives.
+*/}}
+{{- define "rekindle.optionalUsers" -}}
+{{- $rest := .Files.Get "files/rights" | regexFind `(?m)^app .*$` | trimPrefix "app allkeys " -}}
+proxy +client|relay
+{{- range $name, $app := .Values.applications }}
+{{ $name }} db={{ int $app.database }}
+{{- if $app.readOnly }} %R~{{ $app.prefix }}* {{ $rest }} -@write -@pubsub -script|kill
+{{- else }} ~{{ $app.prefix }}* {{ $rest }}{{ if $app.prefix }} -flushdb{{ end }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{/* The Secret's keys for all these users, separated by spaces. They have the names of the files in an admin directory. */}}
 {{- define "rekindle.userKeys" -}}
-{{- range .Files.Get "files/rights" | trim | splitList "\n" }} {{ splitList " " . | first }}.password{{ end -}}
+{{- $users := print (.Files.Get "files/rights") (include "rekindle.optionalUsers" .) -}}
+{{- range splitList "\n" $users }} {{ splitList " " . | first }}.password{{ end -}}
 {{- end -}}
 
 {{/* Not empty if the release has the users of `rekindle init`. A release whose Secret has the password of `default` keeps that user. */}}

@@ -35,6 +35,28 @@
     {{- fail "Prometheus needs the token of the admin port. Add the key admin.token to auth.existingSecret, or set metrics.tokenSecret" -}}
   {{- end -}}
 {{- end -}}
+{{- with .Values.applications -}}
+  {{- $data := lookup "v1" "Secret" $.Release.Namespace (include "rekindle.secret" $) | dig "data" dict -}}
+  {{- if or (ne $.Values.layout "quorum") (hasKey $data (include "rekindle.passwordKey" $)) -}}
+    {{- fail "applications needs the layout quorum with the users of rekindle init, and not the user default" -}}
+  {{- end -}}
+  {{- range include "rekindle.userKeys" $ | trim | splitList " " -}}
+    {{- if and $.Values.auth.existingSecret $data (not (hasKey $data .)) -}}
+      {{- fail (printf "applications needs the key %s in auth.existingSecret" .) -}}
+    {{- end -}}
+  {{- end -}}
+  {{- range $one, $app := . -}}
+    {{- if has $one (list "default" "server" "admin" "app" "proxy" "archiver" "monitor" "sentinel") -}}
+      {{- fail (printf "applications has the name %s, which is one of the group's own" $one) -}}
+    {{- end -}}
+    {{- range $another, $other := omit $.Values.applications $one -}}
+      {{- $overlap := and (eq (int $app.database) (int $other.database)) (hasPrefix ($app.prefix | default "") ($other.prefix | default "")) -}}
+      {{- if and $overlap (not $app.readOnly) (not $other.readOnly) -}}
+        {{- fail (printf "The data of the applications %s and %s overlaps. Only one with readOnly may share data" $one $another) -}}
+      {{- end -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
 {{- if and .Values.tls.authClients (not .Values.tls.existingSecret) -}}
   {{- fail "tls.authClients needs tls.existingSecret" -}}
 {{- end -}}

@@ -59,6 +59,7 @@ data:
   quorum.sh: | {{- .Files.Get "files/quorum.sh" | trim | nindent 4 }}
   rekindle.sh: | {{- .Files.Get "files/rekindle.sh" | trim | nindent 4 }}
   rights: | {{- .Files.Get "files/rights" | trim | nindent 4 }}
+  optional-users: | {{- include "rekindle.optionalUsers" . | nindent 4 }}
   group.conf: |
     group {{ include "rekindle.group" . }}{{ range until (int .Values.replicas) }} {{ $name }}-{{ . }}.{{ include "rekindle.domain" $ }}{{ end }}
     tls {{ if $tls }}yes{{ else }}no{{ end }}

@@ -64,11 +64,19 @@ data:
                   - configMap:
                       name: {{ $name }}-proxy
                       items: [{key: proxy.conf, path: proxy.conf}]
-                  {{- /* The pod gets only the password that its application has anyway, and no key of the servers. */}}
+                  {{- /* The pod gets no key of the servers. It gets the password of `app` only if that is the one application. */}}
                   - secret:
                       name: {{ include "rekindle.secret" . | quote }}
                       optional: true
-                      items: [{key: app.password, path: app.password}, {key: {{ include "rekindle.passwordKey" . | quote }}, path: password}]
+                      items:
+                        - {key: proxy.password, path: proxy.password}
+                        {{- if not .Values.applications }}
+                        {{- /* The chart's own Secret always has the password of the proxies. */}}
+                        {{- if .Values.auth.existingSecret }}
+                        - {key: app.password, path: app.password}
+                        {{- end }}
+                        - {key: {{ include "rekindle.passwordKey" . | quote }}, path: password}
+                        {{- end }}
                   {{- with $tls.existingSecret }}
                   - secret:
                       name: {{ quote . }}

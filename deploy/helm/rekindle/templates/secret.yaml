@@ -13,12 +13,15 @@ data:
   {{- if include "rekindle.hasInitUsers" . }}
   {{- range include "rekindle.userKeys" . | trim | splitList " " }}
   {{- $password := get $old . | default (randAlphaNum 32 | b64enc) }}
-  {{ . }}: {{ quote $password }}
-  {{- if eq . "app.password" }}
-  {{- $escaped := b64dec $password | replace "\n" "" | replace "\r" "" | urlquery | replace "+" "%20" }}
+  {{ quote . }}: {{ quote $password }}
+  {{- $user := trimSuffix ".password" . }}
+  {{- $app := get ($.Values.applications | default dict) $user | default dict }}
+  {{- if or $app (eq $user "app") }}
+  {{- $login := print $user ":" (b64dec $password | replace "\n" "" | replace "\r" "" | urlquery | replace "+" "%20") }}
+  {{- $path := ternary "" (print "/" (int $app.database)) (empty $app.database) }}
   {{- $scheme := ternary "redis" "rediss" (empty $.Values.tls.existingSecret) }}
-  app.url: {{ printf "%s://app:%s@%s.%s.svc:6379" $scheme $escaped (include "rekindle.name" $) $.Release.Namespace | b64enc | quote }}
-  proxy.url: {{ printf "redis://app:%s@127.0.0.1:%s" $escaped (include "rekindle.proxyPort" $) | b64enc | quote }}
+  {{ $user }}.url: {{ printf "%s://%s@%s.%s.svc:6379%s" $scheme $login (include "rekindle.name" $) $.Release.Namespace $path | b64enc | quote }}
+  {{ if $app }}{{ $user }}.{{ end }}proxy.url: {{ printf "redis://%s@127.0.0.1:%s%s" $login (include "rekindle.proxyPort" $) $path | b64enc | quote }}
   {{- end }}
   {{- end }}
   {{- else }}
