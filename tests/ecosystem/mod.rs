@@ -5,6 +5,7 @@
 //! skipped. Those of Ruby and PHP are Debian's `ruby-sidekiq` and `php-redis`.
 
 mod app_user;
+mod applications;
 mod cluster;
 mod haproxy;
 mod primary_port;

@@ -116,6 +116,29 @@ fn a_new_application_s_folder_has_the_port_that_the_admin_folder_records() {
 }
 
 #[test]
+fn the_folder_of_an_added_application_is_refreshed_from_the_admin_folder() {
+    for fixture in fixtures("applications") {
+        let folder = Folder::new();
+        for name in ["admin", "127.0.0.1", "127.0.0.2", "127.0.0.3"] {
+            copy_folder(&fixtures("init")[0].join(name), &folder.path().join(name));
+        }
+        for name in ["admin", "orders"] {
+            copy_folder(&fixture.join(name), &folder.path().join(name));
+        }
+        for name in ["url", "app.password", "proxy.password"] {
+            fs::remove_file(folder.path().join("orders").join(name)).unwrap();
+        }
+
+        let mut command = Command::new(program());
+        command.args(["init", "--renew"]).env("REKINDLE_GROUP", folder.file("admin"));
+        Running::start(&mut command, &folder).finish().expect(0, &["orders has changed"]);
+        for name in ["orders/url", "orders/app.password", "orders/proxy.password"] {
+            assert_eq!(fs::read(folder.file(name)).unwrap(), fs::read(fixture.join(name)).unwrap(), "{name}");
+        }
+    }
+}
+
+#[test]
 fn the_intermediate_ca_of_a_folder_signs_and_follows_each_certificate() {
     for authority in fixtures("company-ca") {
         let folder = Folder::new();

@@ -40,7 +40,7 @@ fn the_commands_that_init_names_connect_an_application() {
 $ rekindle init shop 127.0.0.1 127.0.0.2 127.0.0.3 >init.log; export REKINDLE_GROUP=shop/admin; cat init.log
 ...rekindle proxy shop/app...
 $ ls shop/app | xargs
-app.password ca.crt proxy.conf url
+app.password ca.crt proxy.conf proxy.password url
 $ for machine in shop/127*; do rekindle server $machine/rekindle.conf >$machine.log & done
 $ rekindle group found >found.log
 $ cat found.log
@@ -120,15 +120,15 @@ fn a_machine_named_app_never_shares_its_folder_with_the_applications() {
 ```console
 $ rekindle init cart db1 db2 app >init.log; grep -c 'rekindle proxy cart/app+proxy' init.log; ls cart/app+proxy | xargs
 ...1
-app.password ca.crt proxy.conf url
+app.password ca.crt proxy.conf proxy.password url
 $ rekindle init shop db1 db2 db3; export REKINDLE_GROUP=shop/admin
 $ rekindle init shop app --renew; ls shop/app | xargs
-...the machine app would share its directory...app.password ca.crt proxy.conf url
+...the machine app would share its directory...app.password ca.crt proxy.conf proxy.password url
 $ rm -r shop/app; mv shop/db3 shop/app; sed -i s/db3/app/ shop/*/*.conf
 $ rekindle init --renew
 $ ls shop/app | xargs; ls shop/app+proxy | xargs
 admin.sha256 admin.token ca.crt rekindle.conf server.crt server.key server.password
-app.password ca.crt proxy.conf url
+app.password ca.crt proxy.conf proxy.password url
 ```"#,
     );
 }

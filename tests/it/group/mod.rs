@@ -1,6 +1,7 @@
 //! Groups from `rekindle init`, and `rekindle group`.
 
 mod app_folder;
+mod applications;
 mod company_ca;
 mod defaults;
 mod folders;

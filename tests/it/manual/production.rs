@@ -54,6 +54,16 @@ fn a_group_is_set_up_and_operated_as_documented() {
 }
 
 #[test]
+fn an_application_is_added_rotated_and_removed_as_documented() {
+    let port = free_range(3);
+    let founding = format!(
+        "\n```console\n$ rekindle init shop 127.0.0.1:{port} 127.0.0.2:{port} 127.0.0.3:{port}\n$ start shop/127*\n\
+         $ export REKINDLE_GROUP=$PWD/shop/admin; rekindle group found\n```\n"
+    );
+    replay(&Shell::start(), &format!("{MACHINES}{founding}{}", document("docs/applications.md")));
+}
+
+#[test]
 fn a_standby_site_is_set_up_and_used_as_documented() {
     let mut page = document("docs/zones.md");
     let words = page.split_once("\n## A standby site\n").unwrap().1.split_whitespace().count();
