@@ -6,7 +6,7 @@
 //! ```text
 //!  plain         CLIENT PAUSE ms WRITE ─► INFO until the replica's offset is the primary's ─► SLAVEOF NO ONE
 //!                (writers wait, nothing is acknowledged)                                   ─► SLAVEOF the new one
-//!  COORDINATED   CLIENT PAUSE ms WRITE ─► FAILOVER TO host port TIMEOUT ms ─► INFO until the replica is a primary
+//!  COORDINATED   FAILOVER TO host port TIMEOUT ms, CLIENT PAUSE ms WRITE ─► INFO until the replica is a primary
 //! ```
 //!
 //! A pause also blocks the other sentinels' links to the primary, since a hello is a PUBLISH, which counts as a write.
@@ -96,15 +96,16 @@ impl Leader<'_> {
     /// Asks the primary to pause its writers, or to hand over before `until`.
     fn ask_primary(&mut self, until: u64) {
         if self.failover().is_coordinated() {
-            // The pause of FAILOVER ends with the handover. The writers would then get READONLY until they are closed.
-            let pause = (until + GRACE_MS - self.cx.now).to_string();
-            self.links.send(self.cx, self.id, Asked::Nothing, &["CLIENT", "PAUSE", &pause, "WRITE"]);
-
             let addr = &self.cx.view[self.promoted()].addr;
             let host = self.cx.announced(addr);
             let words =
                 ["FAILOVER", "TO", &host, &addr.port.to_string(), "TIMEOUT", &(until - self.cx.now).to_string()];
             self.links.send(self.cx, self.id, Asked::HandOver(self.id), &words);
+
+            // The pause of FAILOVER ends with the handover. The writers would then get READONLY until they are closed.
+            // This one comes second, because a primary refuses FAILOVER during a sentinel's pause.
+            let pause = (until + GRACE_MS - self.cx.now).to_string();
+            self.links.send(self.cx, self.id, Asked::Nothing, &["CLIENT", "PAUSE", &pause, "WRITE"]);
             self.enter(FailoverStep::HandOver(HandOver::Accepting));
         } else {
             self.send_pause(Asked::Pause(self.id));
@@ -268,10 +269,13 @@ impl Leader<'_> {
         }
 
         if let Reply::Error(error) = reply {
-            // FAILOVER ABORT must not follow, since the reason may be that somebody else's handover is under way.
+            // Somebody else's handover must be neither aborted nor deprived of its pause.
+            let error = String::from_utf8_lossy(error);
             self.failover_mut().paused_until = None;
-            self.links.send(self.cx, self.id, Asked::Nothing, &["CLIENT", "UNPAUSE"]);
-            self.give_up_handover(&format!("the primary cannot hand over: {}", String::from_utf8_lossy(error)));
+            if !error.contains("already in progress") {
+                self.links.send(self.cx, self.id, Asked::Nothing, &["CLIENT", "UNPAUSE"]);
+            }
+            self.give_up_handover(&format!("the primary cannot hand over: {error}"));
             return;
         }
 
