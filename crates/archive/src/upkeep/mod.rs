@@ -74,6 +74,8 @@ pub struct Upkeep {
     entries: BTreeMap<Name, u64>,
     /// The objects that are damaged, or that may not exist.
     damaged: Vec<Name>,
+    /// The output of a merge whose upload has failed. It may exist nevertheless.
+    uncertain: Option<Name>,
     now_ms: i64,
     merge_ms: i64,
     /// How many deletions of merged objects the store has refused in a row.
@@ -160,6 +162,7 @@ impl Upkeep {
         Self {
             entries: catalog.entries().iter().map(|entry| (entry.name, entry.bytes)).collect(),
             damaged,
+            uncertain: None,
             now_ms,
             merge_ms,
             refusals: 0,
@@ -199,6 +202,7 @@ impl Upkeep {
             // Retention still runs, since it alone makes room in a full store. The output may exist although its upload has failed.
             self.tasks.retain(|task| !matches!(task, Task::Merge { .. }));
             self.damaged.push(*output);
+            self.uncertain = Some(*output);
             self.report.merge_failure = Some(error.clone());
             return Ok(true);
         }
@@ -331,6 +335,11 @@ impl Upkeep {
             self.report.held_ms = held_ms;
         }
         let horizon_ms = held_ms.unwrap_or(horizon_ms);
+        // Merged cuts offer all their moments for as long as they are kept, so their inputs must keep anchoring those.
+        let horizon_ms = match self.uncertain {
+            Some(Name::Cuts(period)) if period.contains(horizon_ms) => period.first_ms,
+            Some(_) | None => horizon_ms,
+        };
         let is_old = |name: &Name| name.period().last_ms < horizon_ms;
         let mut anchors = self.needs.anchors.clone();
         if !self.entries.keys().chain(&self.damaged).any(is_old) {

@@ -62,3 +62,15 @@ impl Directed {
 fn a_new_archive_is_given_the_address_of_a_running_server() {
     sim::kinds::must_hold("archives", 77_003_512..=77_003_512);
 }
+
+/// The promoted primary is down when the first run begins, and only its followers show the later epoch.
+#[test]
+fn a_new_archive_does_not_begin_with_an_abandoned_site() {
+    sim::kinds::must_hold("archives", 80_060_051..=80_060_051);
+}
+
+/// The store takes the merged cuts and loses its answer. Retention in the same round must keep what those cuts need.
+#[test]
+fn merged_cuts_whose_upload_seems_to_fail_keep_all_their_moments() {
+    sim::kinds::must_hold("archives", 80_060_266..=80_060_266);
+}
