@@ -256,7 +256,8 @@ impl Identity {
     /// later.
     pub fn judge_and_learn(&mut self, topology: &mut Topology, given: Option<&Address>) -> Verdict {
         let mut verdict = Verdict::default();
-        if !self.is_blank() && !breaks(Mutant::StrangersAreMembers) {
+        let was_blank = self.is_blank();
+        if !was_blank && !breaks(Mutant::StrangersAreMembers) {
             self.remove_strangers(topology, &mut verdict);
         }
         let nodes = &topology.nodes;
@@ -278,6 +279,16 @@ impl Identity {
         }
         if !verdict.primaries.is_empty() {
             self.learn(topology, &verdict.primaries, is_cluster);
+        }
+
+        // Only the record of the first leader tells which servers can show that a promotion has replaced it.
+        if was_blank
+            && !is_cluster
+            && let Some(leader) = verdict.primaries.first().and_then(|at| topology.member(*at))
+            && self.objection_to(leader, &self.succession(topology)) == Some(Objection::Abandoned)
+        {
+            verdict.strangers.push((leader.node.address.clone(), Objection::Abandoned));
+            verdict.primaries.clear();
         }
         verdict
     }
