@@ -4,8 +4,9 @@
 //! brings back the password of a group's application, or that of its proxies.
 
 use super::part::Extras;
+use base::rights::Role;
 use client::AdminFolder;
-use client::accounts::Account;
+use client::accounts::{self, Account, Place};
 use sha2::{Digest, Sha256};
 use shared::{Entry, Key, Kind, Record};
 
@@ -21,6 +22,30 @@ pub fn accounts_in(extras: &Extras) -> Vec<Account> {
 /// Whether `rekindle app` rotates this user's password.
 pub fn is_rotated(account: &Account) -> bool {
     (account.is_application() || account.is_of_proxies()) && !account.is_removed()
+}
+
+/// A part of the restored keys that another application would get, with the names of its former and its present owner.
+pub fn change_of_owner<'a>(
+    former: &'a [Account],
+    present: &'a [Account],
+    restored: &Place,
+) -> Option<(Place, &'a str, &'a str)> {
+    let owners = former.iter().filter(|account| account.is_application() && !account.is_read_only());
+    let mut places: Vec<(&str, Place)> =
+        owners.flat_map(|owner| owner.places().into_iter().map(|place| (owner.name.as_str(), place))).collect();
+
+    if !places.iter().any(|(_, place)| place.database == restored.database) {
+        // The keys are those of the first application. It is not known whether any of them has a later one's prefix.
+        let whole = Place::whole(restored.database);
+        let heir = accounts::other_writer(present, Role::App.user(), &whole)?;
+        return heir.places().contains(&whole).then_some((whole, Role::App.user(), &heir.name));
+    }
+
+    places.retain(|(_, place)| place.overlaps(restored));
+    places.into_iter().find_map(|(owner, place)| {
+        let heir = accounts::other_writer(present, owner, &place)?;
+        Some((place, owner, heir.name.as_str()))
+    })
 }
 
 /// The rules that give a user the password which the admin folder of `REKINDLE_GROUP` has for it, or else none. This
@@ -58,4 +83,39 @@ pub fn replace_passwords(extras: &mut Extras) {
         entries.push(Entry { value: Some(words.join(" ").as_bytes().into()), ..entry.clone() });
     }
     extras.shared.apply(Record { is_whole: false, entries });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restored_keys_never_pass_to_another_application() {
+        let accounts = |users: &[&str]| -> Vec<Account> {
+            users.iter().map(|user| Account::parse(&format!("user {user}")).unwrap()).collect()
+        };
+        let former = accounts(&["hr on #a ~* db=5 +@all", "mail on #a ~mail:* db=0 +@all", "same on #a ~* db=7 +@all"]);
+        let present = accounts(&[
+            "blog on #a ~* db=5 +@all",
+            "post on #a ~mail:* db=0 +@all",
+            "same on #a ~* db=7 +@all",
+            "later on #a ~* db=6 +@all",
+            "part on #a ~p:* db=8 +@all",
+        ]);
+
+        for (database, prefix, expected) in [
+            (5, "", Some(("hr", "blog"))),
+            (5, "salary", Some(("hr", "blog"))),
+            (0, "", Some(("mail", "post"))),
+            (0, "mail:1", Some(("mail", "post"))),
+            (0, "session:", None),
+            (6, "", Some(("app", "later"))),
+            (7, "", None),
+            (8, "", None),
+            (9, "", None),
+        ] {
+            let change = change_of_owner(&former, &present, &Place { database, prefix: prefix.into() });
+            assert_eq!(change.map(|(_, former, present)| (former, present)), expected, "{database} {prefix}");
+        }
+    }
 }

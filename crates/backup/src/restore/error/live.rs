@@ -104,7 +104,8 @@ pub enum LiveError {
     /// An application of the target would get the keys that belonged to another one.
     #[error(
         "in the source, {data} belongs to the application {former}. On the target, the application {present} writes \
-         there, and would get those keys. Choose the databases or the keys to restore with --db or --keys"
+         there, and would get those keys. Leave them out with --db or --keys. If {present} should have them, remove it, \
+         restore, and add it again with --adopt-data"
     )]
     OtherApplication { data: String, former: String, present: String },
     /// The entry of this shared user is malformed.

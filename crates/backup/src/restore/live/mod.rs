@@ -388,9 +388,7 @@ fn check<'a>(
 
 fn plan_shared(needs: &DataNeeds, target: &mut Target, options: &Options) -> Result<SharedChanges, LiveError> {
     let Some(what) = needs.extras.shared_in_words() else { return Ok(SharedChanges::default()) };
-    if options.some_databases().is_none() && options.keys.is_none() {
-        target.retry(|target| sharing::check_owners(&needs.extras, &needs.keys, target, options.with_shared))?;
-    }
+    target.retry(|target| sharing::check_owners(&needs.extras, &needs.keys, target, options))?;
     if !options.with_shared {
         println!("Leaving out {what}: the target keeps its own. --with-shared would bring them back");
         return Ok(SharedChanges::default());

@@ -7,12 +7,13 @@
 use super::rights;
 use super::target::Target;
 use crate::restore::applications;
+use crate::restore::arguments::Options;
 use crate::restore::databases::KeyCounts;
 use crate::restore::error::live::LiveError;
 use crate::restore::part::Extras;
 use base::rights::Role;
 use base::text::{as_line, quoted};
-use client::accounts::{self, Account};
+use client::accounts::{Account, Place, WILDCARDS};
 use client::listing::Address;
 use shared::Kind;
 
@@ -69,28 +70,29 @@ pub fn check_owners(
     extras: &Extras,
     keys: &KeyCounts,
     target: &mut Target,
-    with_shared: bool,
+    options: &Options,
 ) -> Result<(), LiveError> {
     let former = applications::accounts_in(extras);
-    let owners = || former.iter().filter(|account| account.is_application() && !account.is_read_only());
-    if owners().all(|owner| owner.places().is_empty()) {
+    let is_of_group = former.iter().any(Account::is_of_proxies);
+    if !is_of_group && former.iter().all(|account| account.places().is_empty()) {
         return Ok(());
     }
 
     let mut present = present_accounts(target)?;
-    if with_shared {
+    if options.with_shared {
         // These get their former rights back.
         present.retain(|account| !former.iter().any(|own| own.name == account.name && !own.is_removed()));
     }
-    for owner in owners() {
-        for place in owner.places().iter().filter(|place| keys.databases().any(|db| db == place.database)) {
-            if let Some(other) = accounts::other_writer(&present, &owner.name, place) {
-                let [former, present] = [&owner.name, &other.name].map(|name| as_line(name).into_owned());
-                return Err(LiveError::OtherApplication { data: place.to_string(), former, present });
-            }
+
+    let prefix = options.keys.as_deref().and_then(|pattern| pattern.split(WILDCARDS).next()).unwrap_or_default();
+    let mut restored = keys.databases().map(|database| Place { database, prefix: prefix.to_owned() });
+    match restored.find_map(|place| applications::change_of_owner(&former, &present, &place)) {
+        Some((place, former, present)) => {
+            let [former, present] = [former, present].map(|name| as_line(name).into_owned());
+            Err(LiveError::OtherApplication { data: place.to_string(), former, present })
         }
+        None => Ok(()),
     }
-    Ok(())
 }
 
 impl SharedChanges {
