@@ -24,10 +24,14 @@ impl Place {
         Self { database, prefix: String::new() }
     }
 
+    /// Whether each key of the other place is also in this one.
+    pub fn contains(&self, other: &Self) -> bool {
+        self.database == other.database && other.prefix.starts_with(&self.prefix)
+    }
+
     /// Whether some key could be in both.
     pub fn overlaps(&self, other: &Self) -> bool {
-        self.database == other.database
-            && (self.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&self.prefix))
+        self.contains(other) || other.contains(self)
     }
 }
 

@@ -73,7 +73,7 @@ pub const PROXY_USAGE: &str = "Usage: rekindle proxy DIRECTORY [--OPTION VALUE].
 
 Runs beside an application, and makes a group from `rekindle init` look like one server. When one of the group's
 machines fails, the application pauses and keeps its connections; docs/production.md lists the exceptions.
-DIRECTORY is the one named `app` that `rekindle init` has written. Its file `url` has the address for the application.
+DIRECTORY is an application's, from `rekindle init` or `rekindle app add`. Its file `url` has the address for the application.
 
 Options, which may also stand in DIRECTORY/local.conf:
   --port PORT                  The port for the application: 6378 by default, or 0 for none. See `rekindle init --proxy-port`
@@ -84,7 +84,7 @@ Options, which may also stand in DIRECTORY/local.conf:
   --dir PATH                   Where the proxy keeps what it has learned of the group: DIRECTORY by default
   --primary-port-timeout MS    How long a client waits for a primary: 10000 by default
   --shutdown-timeout SECONDS   How long the proxy serves its remaining clients after SIGTERM: 8 by default
-  --masteruser USER            The user as which the proxy asks for the primary: app by default. See --masterauth-file
+  --masteruser USER            The proxy's own user: proxy if DIRECTORY has proxy.password, and otherwise app. See --masterauth-file
 
 It also takes these options of the server, which `rekindle server --help OPTION` explains: client-output-buffer-limit,
 group, group-tls, io-backend, log-format, logfile, loglevel, masterauth, maxclients, maxmemory-clients, pidfile,

@@ -161,6 +161,7 @@ fn free_database(survey: &Survey) -> Option<usize> {
 fn claim(group: &mut RunningGroup, survey: &Survey, options: &Options, place: &Place) -> Result<(), Error> {
     let has_left_it =
         |account: &&Account| account.is_removed() && account.places().iter().any(|own| own.overlaps(place));
+    let is_other_former_owner = |account: &&Account| has_left_it(account) && account.name != options.name;
     let former_owners: Vec<&str> = survey.accounts.iter().filter(has_left_it).map(|account| &*account.name).collect();
 
     if !options.adopt_data && group.has_keys(place)? {
@@ -172,6 +173,17 @@ fn claim(group: &mut RunningGroup, survey: &Survey, options: &Options, place: &P
             None => Default::default(),
         };
         return Err(Error::HasKeys { name: options.name.clone(), data: place.to_string(), origin, or_else });
+    }
+
+    // A reader was given the data of the former owner, and not that of the new one.
+    let former_places: Vec<Place> =
+        survey.accounts.iter().filter(is_other_former_owner).flat_map(Account::places).collect();
+    let reads_there = |account: &&Account| {
+        let is_left_over = |own: &Place| own.overlaps(place) && former_places.iter().any(|former| former.contains(own));
+        account.is_read_only() && !account.is_removed() && account.places().iter().any(is_left_over)
+    };
+    if let Some(reader) = survey.accounts.iter().find(reads_there) {
+        return Err(Error::LeftReader { reader: reader.name.clone(), data: place.to_string() });
     }
 
     for name in former_owners.into_iter().filter(|name| *name != options.name) {

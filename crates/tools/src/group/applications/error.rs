@@ -63,6 +63,11 @@ pub enum Error {
         "there are keys in {data} already{origin}. To give them to {name}, repeat the command with --adopt-data{or_else}"
     )]
     HasKeys { name: String, data: String, origin: String, or_else: String },
+    #[error(
+        "the application {reader} still reads {data}, which belonged to a removed application. Remove {reader} first, and \
+         add it again if it should read the new one's data"
+    )]
+    LeftReader { reader: String, data: String },
     #[error("{0} does not have one database and one prefix. Give --database and --prefix instead of --of")]
     NoSinglePlace(String),
 
@@ -71,9 +76,9 @@ pub enum Error {
     Interrupted(String),
     #[error(
         "the old password of {name} is still in use by {users}. Nothing was changed.\n\
-         Give them the new directory, and restart them. If the old password has leaked, add --now to cut them off."
+         {steps} If the old password has leaked, add --now to cut them off."
     )]
-    InUse { name: String, users: String },
+    InUse { name: String, users: String, steps: &'static str },
     #[error("nothing was changed")]
     Declined,
 

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 pub fn run(group: &mut RunningGroup) -> Result<Report, Error> {
     group.require_all_primaries()?;
     let mut survey = group.survey()?;
+    let absent = group.name_absent_servers("The connections and the logins there are not counted")?;
     survey.usage.proxies.sort();
     let Survey { accounts, usage, .. } = &survey;
     let applications: Vec<&Account> = accounts.iter().filter(|account| is_shown(&survey, account)).collect();
@@ -29,6 +30,7 @@ pub fn run(group: &mut RunningGroup) -> Result<Report, Error> {
     let json = json!({
         "applications": applications.iter().map(|app| json_of(app, usage)).collect::<Vec<_>>(),
         "proxies": usage.proxies.iter().map(|proxy| json_of_proxy(&survey, proxy)).collect::<Vec<_>>(),
+        "absent_servers": absent,
     });
     Ok(Report { text: text.trim_end().to_owned(), json })
 }

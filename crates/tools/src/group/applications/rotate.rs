@@ -118,6 +118,14 @@ fn pass_on(admin: &AdminFolder, account: &Account) -> Result<Vec<PathBuf>, crate
     Ok(paths)
 }
 
+fn steps_to_change_over(account: &Account) -> &'static str {
+    if account.is_of_proxies() {
+        "Give each proxy a new copy of its directory. It needs no restart."
+    } else {
+        "Copy the new directory to each of the application's machines, and restart the application there."
+    }
+}
+
 /// Adds a new password, unless a rotation is under way. With `is_leaked`, a new one replaces all others.
 fn begin(group: &mut RunningGroup, account: &Account, is_leaked: bool) -> Result<Report, Error> {
     let name = account.name.as_str();
@@ -138,11 +146,7 @@ fn begin(group: &mut RunningGroup, account: &Account, is_leaked: bool) -> Result
     let paths = files.adopt(&password, || pass_on(&admin, account))?;
     let paths: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
     let place = if paths.is_empty() { "the admin directory".to_owned() } else { list(&paths) };
-    let steps = if account.is_of_proxies() {
-        "Give each proxy a new copy of its directory. It needs no restart."
-    } else {
-        "Give the new copy to each of its machines, and restart the application there."
-    };
+    let steps = steps_to_change_over(account);
 
     let mut absent = Vec::new();
     let text = if is_leaked {
@@ -200,7 +204,8 @@ fn finish(group: &mut RunningGroup, account: &Account, options: &Options) -> Res
 fn await_disuse(group: &mut RunningGroup, account: &Account, unused_for: Duration) -> Result<bool, Error> {
     let old_hashes = account.old_hashes();
     let is_old = |login: &Login| login.user == account.name && old_hashes.contains(&login.hash.as_str());
-    let in_use = |users: String| Error::InUse { name: account.name.clone(), users };
+    let in_use =
+        |users: String| Error::InUse { name: account.name.clone(), users, steps: steps_to_change_over(account) };
 
     group.require_all_primaries()?;
     let mut earlier: Option<Duration> = None;

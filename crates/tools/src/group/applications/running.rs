@@ -7,7 +7,7 @@ use crate::group::decisions::words::names;
 use crate::group::servers::parts::{self, Deployment};
 use crate::group::servers::remote::{self, Remote};
 use crate::init::folders;
-use crate::wording::warn;
+use crate::wording::{progress, warn};
 use base::text::as_line;
 use client::access::Access;
 use client::accounts::{Account, Place};
@@ -21,6 +21,7 @@ const REPEAT: &str = "When that is fixed, repeat the command.";
 const UNCHANGED: &str = "Nothing was changed.";
 /// A page of this many keys delays other clients by about a millisecond.
 const PAGE_KEYS: &[u8] = b"1000";
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A founded group, with or without shards.
 pub struct RunningGroup {
@@ -38,7 +39,7 @@ impl RunningGroup {
         let admin = parts::update_old_copy(remote::admin_folder(false)?, &Access::default(), patience)?;
         let deployment = Deployment::open(admin, &Access::default(), patience)?;
         let mut remote = deployment.remote(&deployment.file.quorums()[0]);
-        remote.require_group()?;
+        remote.require_group_with_advice("")?;
         Ok(Self { deployment, remote, patience, lock: None })
     }
 
@@ -74,7 +75,9 @@ impl RunningGroup {
                 .collect();
             return Err(Error::MixedVersions(versions.join("; ")));
         }
-        if survey.local_users.as_ref().is_none_or(|local| local.iter().any(|name| name == user)) {
+        // The command has a better refusal for a user who is no application.
+        let is_other_user = survey.account(user).is_some_and(|own| !own.is_application() && !own.is_of_proxies());
+        if !is_other_user && survey.local_users.as_ref().is_none_or(|local| local.iter().any(|name| name == user)) {
             return Err(Error::NotShared(user.to_owned()));
         }
         Ok(survey)
@@ -107,12 +110,14 @@ impl RunningGroup {
 
     /// Names the servers that have missed the removal of a password, and returns them.
     pub fn warn_of_absent_servers(&mut self) -> Result<Vec<String>, Error> {
+        self.name_absent_servers("A server accepts a removed password until it is back in the group")
+    }
+
+    /// Warns of the servers that do not answer and of what follows from that, and returns them.
+    pub fn name_absent_servers(&mut self, consequence: &str) -> Result<Vec<String>, Error> {
         let absent = decisions::absent(&self.remote.look()?, &self.listed());
         if !absent.is_empty() {
-            warn(format_args!(
-                "there is no answer from {}. A server accepts a removed password until it is back in the group",
-                names(&absent)
-            ));
+            warn(format_args!("there is no answer from {}. {consequence}", names(&absent)));
         }
         Ok(absent.iter().map(Address::bracketed).collect())
     }
@@ -130,11 +135,16 @@ impl RunningGroup {
     /// Deletes the keys in a place, and returns their number.
     pub fn delete_keys(&mut self, place: &Place) -> Result<u64, Error> {
         let mut deleted = 0;
+        let mut shown_at = Instant::now();
         self.walk(place, |session, keys| {
             // With shards, one command can name only keys of one slot.
             let commands = Pipeline::of(keys.iter().map(|key| [b"UNLINK", key.as_slice()]));
             for reply in session.pipeline(&commands)? {
                 deleted += u64::from(Refusal::check("unlink", reply)? == resp::Value::Int(1));
+            }
+            if shown_at.elapsed() >= PROGRESS_INTERVAL {
+                progress(format_args!("Deleted {deleted} keys so far."));
+                shown_at = Instant::now();
             }
             Ok(true)
         })?;

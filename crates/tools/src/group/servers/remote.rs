@@ -119,12 +119,17 @@ impl Remote {
 
     /// Checks that a running server has the group or the shard.
     pub fn require_group(&mut self) -> Result<(), Error> {
-        let named = self.tracker.named().clone();
-        let advice = if named.listed().is_some_and(|quorum| quorum.shard.is_none()) {
+        let advice = if self.tracker.named().listed().is_some_and(|quorum| quorum.shard.is_none()) {
             "If the admin directory is an old copy, name a machine that it lacks, or give one with --member."
         } else {
             ""
         };
+        self.require_group_with_advice(advice)
+    }
+
+    /// Like [`Self::require_group`], for a command that cannot be given a further machine.
+    pub fn require_group_with_advice(&mut self, advice: &str) -> Result<(), Error> {
+        let named = self.tracker.named().clone();
         self.require(advice, |group, _| choice::has_group(group, &named))
     }
 
