@@ -76,23 +76,39 @@ fn a_coordinated_failover_loses_no_acknowledged_write() {
 }
 
 #[test]
-fn a_writer_is_closed_in_a_coordinated_failover_before_it_gets_readonly() {
+fn a_waiting_writer_is_closed_in_a_coordinated_failover_and_gets_no_readonly() {
     let (group, sentinels) = watched();
     let mut writer = group.0[0].direct_client();
-    wait_until(PATIENCE, || sentinels[0].text(&["SENTINEL", "FAILOVER", NAME, "COORDINATED"]) == "OK");
-
-    let mut acknowledged = 0;
-    while let Ok(reply) = writer.try_call(&["INCR", "k"]) {
-        acknowledged += 1;
-        assert_eq!(reply, resp::Value::Int(acknowledged));
+    // The handover lasts until a replica has this write.
+    for replica in &group.0[1..] {
+        replica.signal("STOP");
     }
+    assert_eq!(writer.call(&["INCR", "k"]).as_int(), Some(1));
+
+    assert_eq!(sentinels[0].text(&["SENTINEL", "FAILOVER", NAME, "COORDINATED"]), "OK");
+    writer.send(&["INCR", "k"]);
+    wait_until(PATIENCE, || {
+        group.0[0].text(&["CLIENT", "LIST"]).lines().any(|line| line.contains(" flags=b ") && line.contains("cmd=incr"))
+    });
+    for replica in &group.0[1..] {
+        replica.signal("CONT");
+    }
+
+    assert_eq!(writer.try_reply().ok(), None);
     let new = wait_for_switch(&group, &sentinels);
-    assert_eq!(group.0[new].int(&["INCRBY", "k", "0"]), acknowledged);
+    // The sentinel also closes the clients of the new primary.
+    wait_until(PATIENCE, || {
+        group.0[new].client().try_call(&["GET", "k"]).is_ok_and(|reply| reply.as_bytes() == Some(b"1"))
+    });
 }
 
 #[test]
 fn sentinels_end_a_forced_handover_to_a_silent_replica() {
     let (group, sentinels) = watched();
+    for sentinel in &sentinels {
+        assert_eq!(sentinel.text(&["SENTINEL", "SET", NAME, "down-after-milliseconds", "3000"]), "OK");
+        assert_eq!(sentinel.text(&["SENTINEL", "SET", NAME, "failover-timeout", "5000"]), "OK");
+    }
     group.0[1].signal("STOP");
     group.0[0].ok(&["FAILOVER", "TO", "127.0.0.1", &group.0[1].port.to_string(), "TIMEOUT", "10", "FORCE"]);
 

@@ -106,8 +106,9 @@ pub(super) fn publish_if_due(cx: &mut Context, links: &mut Links, failovers: &Fa
     if cx.now < at {
         return at;
     }
-    // PUBLISH counts as a write, so a hello to a paused primary would block the link.
-    if !cx.saving.may_show_epochs() || !links.of(id).may_send() || failovers.is_paused(id, cx.now) {
+    // PUBLISH counts as a write, so a hello to a paused primary would block the link. Its own FAILOVER pauses it too.
+    let is_paused = failovers.is_paused(id, cx.now) || cx.view[id].reports().is_some_and(|reports| reports.hands_over);
+    if !cx.saving.may_show_epochs() || !links.of(id).may_send() || is_paused {
         return NEVER;
     }
     let Some(local) = links.of(id).local() else { return NEVER };
