@@ -41,6 +41,7 @@ const ONLY_OURS: &[&str] = &[
     "acl_access_denied_auth",
     "acl_access_denied_channel",
     "acl_access_denied_cmd",
+    "acl_access_denied_db",
     "acl_access_denied_key",
     "client_output_buffer_limit_disconnections",
     "client_query_buffer_limit_disconnections",

@@ -511,6 +511,7 @@ const LINES: &[&str] = &[
 /// or end it; Redis 7.0 does not have the last ones.
 const APART: &[&str] = &[
     // No peer has these.
+    "acl|logins",
     "quorum",
     "shared|force",
     "shared|help",

@@ -124,16 +124,34 @@ fn the_documented_users_are_enough() {
     assert_eq!(admin(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]), "OK");
     wait_until(PATIENCE, || admin(&["INFO", "replication"]).contains("master_link_status:up"));
     assert_eq!(ask_as(&primary, "shop", "shop-password", &["SET", "shop:1", "x"]), "OK");
-    assert!(ask_as(&primary, "shop", "shop-password", &["SET", "other", "x"]).starts_with("NOPERM"));
+    assert!(ask_as(&primary, "shop", "shop-password", &["SELECT", "1"]).starts_with("NOPERM"));
     assert!(ask_as(&primary, "shop", "shop-password", &["FLUSHALL"]).starts_with("NOPERM"));
-    assert_eq!(ask_as(&primary, "reports", "reports-password", &["GET", "shop:1"]), "x");
-    assert!(ask_as(&primary, "reports", "reports-password", &["GETDEL", "shop:1"]).starts_with("NOPERM"));
     assert!(Client::tcp(primary.port).unwrap().text(&["PING"]).starts_with("NOAUTH"));
 }
 
 fn logged_in_with(server: &Server, name: &str, rules: &str) -> Client {
     server.ok(&[&["ACL", "SETUSER", name, "on", ">password"], &words(rules)[..]].concat());
     server.client().logged_in(name, "password").unwrap()
+}
+
+#[test]
+fn the_clients_of_a_removed_password_are_counted_and_only_they_are_closed() {
+    let server = ours(&[]);
+    let mut old = logged_in_with(&server, "shop", "+ping >new");
+    let mut new = server.client().logged_in("shop", "new").unwrap();
+    server.ok(&["ACL", "SETUSER", "shop", "<password"]);
+
+    let logins = server.call(&["ACL", "LOGINS"]);
+    let (_, connections) =
+        logins.pairs().into_iter().find(|(name, _)| name.as_bytes() == Some(b"connections")).unwrap();
+    let rows = connections.elements().iter().filter(|row| client::reply::field(row, "user") == "shop");
+    let hashes: Vec<String> = rows.map(|row| client::reply::field(row, "hash")).collect();
+    // This is the output of `printf password | sha256sum`.
+    assert!(hashes.contains(&"5e884898da28047151d0e56f8dc6292773603d0d6aabbdd62a11ef721d1542d8".to_owned()));
+    assert_eq!(hashes.len(), 2);
+
+    assert_eq!(server.int(&["CLIENT", "KILL", "LOGIN", "REVOKED"]), 1);
+    assert!(old.is_closed() && new.answers());
 }
 
 #[test]

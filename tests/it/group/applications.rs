@@ -97,10 +97,10 @@ fn an_application_reaches_only_its_own_data_also_after_its_session_has_moved() {
                 "EVAL redis.call('select',0) 0",
             ],
         );
-        expect_refusals(&mut mail, &["SELECT 15", "GET secret", "FLUSHDB"]);
+        expect_refusals(&mut mail, &["SELECT 15", "GET secret", "FLUSHDB", "KEYS *"]);
         expect_refusals(&mut reports, &["SET order x", "FLUSHDB", "SELECT 0"]);
         assert_eq!([orders.text(&["GET", "order"]), reports.text(&["GET", "order"])], ["paid"; 2]);
-        assert_eq!(mail.call(&["KEYS", "*"]).elements().len(), 1);
+        assert_eq!(mail.call(&["KEYS", "mail:*"]).elements().len(), 1);
 
         if round == 0 {
             run(&shop, "group failover", 0, &[]);
@@ -195,9 +195,14 @@ fn the_data_of_a_removed_application_stays_and_passes_to_no_other_by_accident() 
     assert_eq!(connect(&shop, "orders", port).text(&["GET", "b"]), "2");
 
     run(&shop, "app remove app --delete-data", 1, &["no data of its own"]);
+    run(&shop, "app add reports --read-only --of orders", 0, &[]);
     run(&shop, "app remove orders --delete-data", 0, &["Deleted 2 keys in database 15"]);
+    run(&shop, "app add other --database 15", 1, &["reports still reads database 15"]);
+    run(&shop, "app remove reports", 0, &[]);
+    run(&shop, "app add other --database 15", 0, &[]);
     assert_eq!(shop.app(0).text(&["GET", "a"]), "of app");
     run(&shop, "app remove nobody", 1, &["no application 'nobody'"]);
+    run(&shop, "app rotate admin", 1, &["no application 'admin'"]);
 }
 
 #[test]
@@ -208,7 +213,7 @@ fn no_application_is_added_while_a_machine_cannot_show_its_version() {
     shop.kill(absent);
 
     run(&shop, "app add mail --timeout 1", 1, &["Nothing was changed"]);
-    assert_eq!(listed(&shop, "mail"), Value::Null);
+    assert!(!run(&shop, "app list", 0, &["no answer from", "not counted"]).contains("mail"));
 
     // A leak cannot wait for the machine.
     let leaked = read(&shop, "orders/app.password");
@@ -236,6 +241,7 @@ fn the_verdict_names_clients_and_proxies_whose_password_is_gone() {
     admin.ok(&["SHARED", "FORCE"]);
     admin.ok(&change);
     shop.run_until(&["group"], 1, &["The user app has", "from 127.0.0.1", "cuts those clients off"]);
+    assert_ne!(shop.info(shop.primary(), "revoked_connections").parse::<u32>().unwrap(), 0);
 
     drop((client, proxy));
     let (proxy, _) = start_proxy(&shop, "earlier");
@@ -253,7 +259,7 @@ fn a_proxy_takes_the_new_password_of_the_proxies_without_a_restart() {
     let old_password = shop.read("proxy.password");
 
     run(&shop, "app rotate proxy", 0, &["It needs no restart"]);
-    run(&shop, "app rotate proxy --finish --unused-for 0", 1, &["the proxy at 127.0.0.1"]);
+    run(&shop, "app rotate proxy --finish --unused-for 0", 1, &["the proxy at 127.0.0.1", "needs no restart"]);
     copy(&shop, "app", "late");
     shop.run_until(&words("app rotate proxy --finish --unused-for 0"), 0, &["Removed the old password"]);
 
@@ -290,7 +296,11 @@ fn a_restore_brings_back_no_old_password_and_gives_no_keys_to_another_applicatio
 
     run(&shop, "app remove mail --delete-data", 0, &["Deleted 1 key"]);
     run(&shop, "app add heir --database 14", 0, &[]);
-    run(&shop, "restore backup.rdb --into-group --replace", 1, &["belongs to the application mail", "heir"]);
+    for choice in ["", " --db 14", " --db 14 --keys own*"] {
+        let line = format!("restore backup.rdb --into-group --replace{choice}");
+        run(&shop, &line, 1, &["belongs to the application mail", "heir"]);
+    }
+    run(&shop, "restore backup.rdb --into-group --replace --db 15", 0, &["Restored 1 key"]);
 }
 
 #[test]

@@ -180,7 +180,7 @@ fn new_folders_do_not_pass_for_a_change_of_the_passwords() {
     shop.use_default_timers();
     shop.start(&[0, 1, 2]);
     shop.run_until(&["group"], 1, &["the password of app.url is refused"]);
-    shop.run(&["group", "found"]).expect(1, &["still work for app, archiver and monitor", "groups.md"]);
+    shop.run(&["group", "found"]).expect(1, &["still work for app, proxy, archiver and monitor", "groups.md"]);
     assert!(!fs::exists(shop.admin_file("app.url")).unwrap());
 }
 

@@ -299,17 +299,17 @@ fn found_finishes_an_interrupted_founding_and_never_brings_a_deleted_user_back()
         users.sort();
         users.join(" ")
     };
-    assert_eq!(users(&shop), "admin app archiver default monitor server");
+    assert_eq!(users(&shop), "admin app archiver default monitor proxy server");
 
     shop.admin(shop.primary()).call(&["ACL", "DELUSER", "monitor"]);
     shop.run(&["group", "found"]).expect(1, &["shop is founded already"]);
     // This run was killed before its last step.
     fs::write(shop.admin_file("group.conf"), &unfounded).unwrap();
     shop.run(&["group", "found"]).expect(0, &["Founded shop"]);
-    assert_eq!(users(&shop), "admin app archiver default server");
+    assert_eq!(users(&shop), "admin app archiver default proxy server");
     shop.admin(shop.primary()).call(&["ACL", "DELUSER", "app", "archiver"]);
     shop.run(&["group", "found"]).expect(1, &["shop is founded already"]);
-    assert_eq!(users(&shop), "admin default server");
+    assert_eq!(users(&shop), "admin default proxy server");
 
     // One machine with data is enough to refuse, although the others are empty.
     (1..3).for_each(|machine| shop.lose_disk(machine));
@@ -318,7 +318,7 @@ fn found_finishes_an_interrupted_founding_and_never_brings_a_deleted_user_back()
     // After the loss of all disks, the group is a new one.
     (0..3).for_each(|machine| shop.lose_disk(machine));
     shop.found();
-    assert_eq!(users(&shop), "admin app archiver default monitor server");
+    assert_eq!(users(&shop), "admin app archiver default monitor proxy server");
 }
 
 #[test]

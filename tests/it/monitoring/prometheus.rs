@@ -92,7 +92,7 @@ fn dashboards_show_data_and_alerts_fire_at_a_failover() {
             let words = query.split(|c: char| !c.is_alphanumeric() && c != '_');
             let names = words.filter(|word| word.starts_with("redis_") || word.starts_with("rekindle_"));
             names
-                .filter(|name| !name.contains("_proxies_") && !name.contains("_relay_"))
+                .filter(|name| !["_proxies", "_relay_", "_revoked_"].iter().any(|part| name.contains(part)))
                 .filter(|name| {
                     !["_cluster_", "_certificate_", "_tls_", "_quorum_", "_site_", "_group_", "_archive_"]
                         .iter()

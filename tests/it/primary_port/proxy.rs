@@ -419,7 +419,7 @@ fn a_withdrawn_password_fails_the_probe_and_spares_the_sessions() {
     for server in &group.0 {
         server.ok(&["ACL", "SETUSER", "app", "resetpass", ">later"]);
     }
-    wait_until(PATIENCE, || !proxy.is_ready() && proxy.log().contains("correct app.password"));
+    wait_until(PATIENCE, || !proxy.is_ready() && proxy.log().contains("update the proxy's directory"));
     assert!(session.answers());
 
     fs::write(proxy.folder.file("app.password"), "later\n").unwrap();
