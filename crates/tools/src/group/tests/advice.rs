@@ -108,6 +108,8 @@ fn states() -> Vec<(String, u8, &'static str)> {
         ("db1 group_writes:BUSY".into(), 2, "script-running"),
         ("db1 group_migration_lock:1".into(), 1, "migration-locked"),
         ("db1 restore_unfinished:1".into(), 2, "restore-unfinished"),
+        ("db1 revoked_login0:user=orders,connections=2,from=192.0.2.7".into(), 1, "login-revoked"),
+        ("db1 refused_proxies:1 refused_proxies_from:192.0.2.7".into(), 1, "proxy-refused"),
         ("db1 group_writes:PAUSED".into(), 1, "writes-paused"),
         ("db2 tls_server_cert_serial:1 tls_server_cert_expires_in_seconds:9".into(), 1, "certificate-expiring"),
         ("db2 tls_files_error:garbled".into(), 1, "certificate-unusable"),
