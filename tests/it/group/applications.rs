@@ -122,7 +122,8 @@ fn a_rotation_finishes_only_when_the_old_password_is_unused() {
     let shop = Shop::founded(3, PLAIN);
     run(&shop, "app add orders", 0, &[]);
     let (_proxy, port) = start_proxy(&shop, "shop/orders");
-    let (old_password, old_client) = (read(&shop, "orders/app.password"), connect(&shop, "orders", port));
+    let old_password = read(&shop, "orders/app.password");
+    let old_client = connect(&shop, "orders", port);
 
     run(&shop, "app rotate orders", 0, &["The old one still works"]);
     let new_url = read(&shop, "orders/url");

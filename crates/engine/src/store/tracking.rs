@@ -160,7 +160,7 @@ impl Tracking {
             let names: Vec<Box<[u8]>> = self.prefixes.all_of(&key).map(Into::into).collect();
             for name in names {
                 let prefix = self.prefixes.get_mut(&name).expect("it was just found");
-                prefix.changed.insert((key.clone(), db), writer.filter(|_| by_command));
+                prefix.changed.insert((key.clone(), db), if by_command { writer } else { None });
                 self.changed_prefixes.insert(name);
             }
         }
