@@ -278,6 +278,10 @@ fn mixed_groups_fail_over_with_either_maker_as_leader() {
         let makers = world.sentinels.iter().map(|s| s.product()).collect::<Vec<_>>();
         for maker in [Ours, Redis] {
             let Some(leader) = makers.iter().position(|m| *m == maker) else { continue };
+            // A sentinel allows the replica half of this time to catch up. A busy disk can take more than the usual second.
+            let patient = ["SENTINEL", "SET", NAME, "down-after-milliseconds", "10000"];
+            world.wait(|w| w.call(leader, SENTINEL, &patient) == Some(resp::Value::Simple(b"OK".to_vec())), PATIENCE);
+
             let old = world.wait_until_settled();
             world.wait(|w| w.is_heard_by_both(old), PATIENCE);
             let began = Instant::now();
