@@ -3,7 +3,7 @@
 use crate::support::client::words;
 use crate::support::groups::shards::Shards;
 use crate::support::groups::shop::{Running, Shop};
-use crate::support::{Client, PATIENCE, free_range, wait_until};
+use crate::support::{Client, PATIENCE, free_range, program, wait_until};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -328,4 +328,40 @@ fn with_shards_an_application_has_a_prefix_on_every_shard() {
         assert_eq!(call(&shop, &url(&shop), &format!("get {key}")), "1\n");
     }
     shop.run("app remove orders --delete-data").expect(0, &["Deleted 2 keys"]);
+}
+
+#[test]
+#[ignore = "needs the build of the last release, which .ci/nightly makes"]
+fn no_application_is_added_while_a_machine_runs_the_last_release() {
+    let released = std::env::var("RELEASED_PROGRAM").expect("RELEASED_PROGRAM");
+    let mut shop = Shop::init_with(&released, 3, PLAIN);
+    shop.found();
+    copy(&shop, "app", "old-copy");
+    shop.program = program().into();
+    let (_old_proxy, old_port) = start_proxy(&shop, "old-copy");
+    let mut app = connect(&shop, "app", old_port);
+    app.ok(&["SET", "kept", "1"]);
+
+    for machine in [2, 1, 0] {
+        let users = shop.admin(shop.primary()).call(&["ACL", "LIST"]);
+        for line in ["app add orders", "app rotate app"] {
+            run(&shop, line, 1, &[&shop.host(machine), "Nothing was changed"]);
+        }
+        assert_eq!(shop.admin(shop.primary()).call(&["ACL", "LIST"]), users);
+        assert!(!fs::exists(shop.folder.file("shop/orders")).unwrap());
+
+        shop.terminate(machine);
+        wait_until(PATIENCE, || shop.supervise() == [machine]);
+        wait_until(PATIENCE, || shop.info(machine, "master_link_status") == "up");
+    }
+
+    shop.run_until(&["app", "add", "orders"], 0, &["orders"]);
+    let (_proxy, port) = start_proxy(&shop, "shop/orders");
+    let mut orders = connect(&shop, "orders", port);
+    orders.ok(&["SET", "order", "paid"]);
+    run(&shop, "group failover", 0, &[]);
+
+    assert_eq!(orders.text(&["GET", "order"]), "paid");
+    expect_refusals(&mut orders, &["SELECT 0"]);
+    assert_eq!(connect(&shop, "app", old_port).text(&["GET", "kept"]), "1");
 }

@@ -196,10 +196,10 @@ fn a_lost_or_leaked_admin_folder_is_replaced_while_the_group_serves() {
         archiver
     };
     let mut archiver = Some(start_archiver(&shop));
-    let (old_ca, old_logins) = (
-        shop.read("ca.crt"),
-        ["admin", "app", "server", "archiver", "monitor"].map(|user| (user, shop.read(&format!("{user}.password")))),
-    );
+    shop.run(&["app", "add", "orders"]).expect(0, &["Added orders"]);
+    let old_ca = shop.read("ca.crt");
+    let users = ["admin", "app", "server", "archiver", "monitor", "proxy", "orders"];
+    let old_logins = users.map(|user| (user, shop.read(&format!("{user}.password"))));
     let (ports, bundle) = ([0, 1, 2].map(|machine| shop.port(machine) + 1), shop.folder.file("bundle.crt"));
     // Step 1.
     init_again(&shop, &["--archive", &shop.folder.file("archive")]);
@@ -234,12 +234,13 @@ fn a_lost_or_leaked_admin_folder_is_replaced_while_the_group_serves() {
             shop.admin(machine).ok(&["ACL", "SETUSER", "server", &format!(">{}", shop.read("server.password"))]);
         }
         let set_passwords = |shop: &Shop, rule: &str| {
-            for user in ["app", "archiver", "monitor"] {
+            for user in ["app", "proxy", "archiver", "monitor"] {
                 let password = format!(">{}", shop.read(&format!("{user}.password")));
                 shop.run(&["cli", "acl", "setuser", user, rule, &password]).expect(0, &["OK"]);
             }
         };
         set_passwords(&shop, "on");
+        shop.run(&["app", "rotate", "orders"]).expect(0, &[]);
         *password.lock().unwrap() = shop.read("app.password");
         wait_until(PATIENCE, || {
             shop.run(&["group"]).printed.contains("The user archiver also accepts another password")
@@ -258,7 +259,9 @@ fn a_lost_or_leaked_admin_folder_is_replaced_while_the_group_serves() {
         fs::write(shop.admin_file("ca.crt"), &new_ca).unwrap();
         shop.run_supervised(&["group", "restart"]).0.expect(0, &["Restarted"]);
         shop.run(&["group", "found"]).expect(0, &["Founded shop"]);
+        shop.run(&["app", "rotate", "orders", "--finish"]).expect(0, &[]);
     });
+    shop.connect(shop.port(0) + 1, "orders").unwrap().ok(&["SELECT", "15"]);
     let acknowledged: Vec<u64> = record.acknowledged.iter().map(|step| step.number).collect();
     // Three attempts in a row try each machine. The longest pause is that of a handover on a busy machine.
     let longest_gap = acknowledged.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();

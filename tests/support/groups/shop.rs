@@ -5,7 +5,7 @@
 
 use super::deployment::{Deployment, Layout, Place};
 pub use super::tools::{Outcome, Running};
-use crate::support::{Client, free_range};
+use crate::support::{Client, free_range, program};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::process::Command;
@@ -33,7 +33,14 @@ impl Shop {
     /// Runs `rekindle init` for so many machines, with these flags. No server is started.
     #[track_caller]
     pub fn init(machines: usize, flags: &[&str]) -> Self {
+        Self::init_with(program(), machines, flags)
+    }
+
+    /// Like [`Self::init`], with this program for the servers and the tools.
+    #[track_caller]
+    pub fn init_with(program: &str, machines: usize, flags: &[&str]) -> Self {
         let mut shop = Self::with_layout(OneHost(Vec::new()));
+        shop.program = program.into();
         let hosts: Vec<String> = (0..machines).map(|_| shop.reserve().1).collect();
         Running::start(shop.command(&["init", "shop"]).args(hosts).args(flags), &shop.folder).finish().expect(0, &[]);
         shop
